@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,6 +84,9 @@ type csvLayout struct {
 	decimalComma bool     // whether a comma in a number stands for the decimal point
 }
 
+// deliveryFault matches the errors of Result.Wrong that mean that deliveries differ. CSV has no other trace of that.
+var deliveryFault = regexp.MustCompile(`deliveries (lost|twice)|wrong (order|delivery)`)
+
 // parseRun returns what a comparison needs of a run. Earlier releases have fewer columns.
 func (l *csvLayout) parseRun(cells []string) (r Result, err error) {
 	text := func(column string) string {
@@ -128,6 +132,9 @@ func (l *csvLayout) parseRun(cells []string) (r Result, err error) {
 		OrderOK:            text("error") == "",
 		fromCSV:            true,
 		settingsInName:     true,
+	}
+	if deliveryFault.MatchString(r.Error) {
+		r.OrderFault = r.Error
 	}
 	r.Name = nameInCSV(text("suite"), text("scenario"))
 	r.Repetition = int(number("repetition"))

@@ -121,6 +121,23 @@ func TestCSVFromASpreadsheetIsRead(t *testing.T) {
 	}
 }
 
+func TestCSVTellsAWrongRunFromAFailedOne(t *testing.T) {
+	const byWorker = "host 2: wrong delivery"
+	for _, r := range []Result{
+		{OrderOK: true, Lost: 1}, {OrderOK: true, Duplicates: 1}, {OrderFault: "hosts differ"},
+		{Error: byWorker, OrderFault: byWorker}, {Error: "host 2 does not answer"},
+	} {
+		r.Scenario = Default()
+		var file strings.Builder
+		testenv.Must(t, WriteCSV(&file, []Result{r}))
+		read, err := parseResults([]byte(file.String()))
+		testenv.Must(t, err)
+		if got := read[0].deliveriesDiffer(); got != r.deliveriesDiffer() {
+			t.Errorf("%v: deliveries differ: %v", r.Wrong(), got)
+		}
+	}
+}
+
 func TestRenamedColumnIsNamed(t *testing.T) {
 	file := string(savedFlood(t, WriteCSV, 100))
 	for _, column := range []string{"suite", "engine", "delivered_per_s", "p50_us", "error", "rate_not_reached", "duration_s"} {
