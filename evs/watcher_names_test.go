@@ -164,6 +164,7 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 }
 
 func TestSlowNameResolvesAndSilentNameDoesNotDelayClose(t *testing.T) {
+	hasOwnNetwork(t)
 	inBubble(t, func(t *testing.T) {
 		setName("slow.test", "127.0.0.9")
 		c := configs(t, 1, unicast)[0]
@@ -184,6 +185,7 @@ func TestSlowNameResolvesAndSilentNameDoesNotDelayClose(t *testing.T) {
 }
 
 func TestContextEndsTheWaitForNameServers(t *testing.T) {
+	hasOwnNetwork(t)
 	for _, c := range []evs.Config{
 		{ID: 1, Insecure: true, BindName: "silent.test"},
 		{ID: 1, Insecure: true, PeerNames: []string{"silent.test:1"}},
