@@ -32,7 +32,12 @@ func (c *Control) AckThreshold(now int64) uint64 {
 		}
 		return min(n, 3*c.quarterOfShares(now))
 	}
-	return uint64(max(1, c.leastShare()/4))
+	n := uint64(max(1, c.leastShare()/4))
+	if now < c.window.floodedUntil {
+		// In a small window, a quiet member's share is so small that Acks would outnumber the data on a full link.
+		n = max(n, min(c.quarterOfShares(now), uint64(2*len(c.cfg.Members))))
+	}
+	return n
 }
 
 // maxLazy keeps the datagrams whose Acks are lazy well below probeAbove.

@@ -74,6 +74,7 @@ const rows = `
 	soleflood/neighbors1000/none/all/3/stock/rack0.04/link10000/port4000/warm20/20ms
 	soleflood/neighbors1000/none/all/5/stock/rack0.04/link10000/port4000/warm20/20ms
 	soleflood/neighbors1000/none/all/16/stock/rack0.04/link10000/port4000/warm20/20ms
+	flood/neighbors570/none/all/8/stock/rack0.12/first/link1600/port850/warm20/20ms
 	bulk1000/neighbors50/none/all/16/rack0.1/link25000/port4000/warm50/90ms
 	soleflood/neighbors2000/none/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms
 	soleflood/neighbors2000/loss0.05/all/rack0.03/link25000/lastlink10000/port128/warm60/40ms/long
