@@ -19,6 +19,7 @@ import (
 	"os"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 
@@ -48,6 +49,10 @@ func main() {
 	if flag.NArg() > 0 || o.seeds < 1 {
 		flag.Usage()
 		os.Exit(2)
+	}
+	if o.long {
+		// A large world reserves gigabytes that it never touches. Garbage in proportion to them would exhaust the memory.
+		debug.SetGCPercent(20)
 	}
 	if err := run(printable.Stdout, &o); err != nil {
 		fmt.Fprintln(printable.Stderr, err)
