@@ -50,10 +50,8 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	if o.long {
-		// A large world reserves gigabytes that it never touches. Garbage in proportion to them would exhaust the memory.
-		debug.SetGCPercent(20)
-	}
+	// A large world reserves gigabytes that it never touches. Garbage in proportion to them would exhaust the memory.
+	debug.SetGCPercent(20)
 	if err := run(printable.Stdout, &o); err != nil {
 		fmt.Fprintln(printable.Stderr, err)
 		os.Exit(1)
