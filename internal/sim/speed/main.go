@@ -50,7 +50,8 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	// A large world reserves gigabytes that it never touches. Garbage in proportion to them would exhaust the memory.
+	// A large world reserves gigabytes that it never touches. The collector counts them as live, so a usual GOGC
+	// would let garbage exhaust the memory.
 	debug.SetGCPercent(20)
 	if err := run(printable.Stdout, &o); err != nil {
 		fmt.Fprintln(printable.Stderr, err)
