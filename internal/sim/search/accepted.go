@@ -8,7 +8,7 @@ import (
 
 // lastRelease is the commit with which the search compares by default. At each release, update it and empty
 // the list accepted.
-const lastRelease = "b65d4b3e"
+const lastRelease = "fbe66e07"
 
 // An exception accepts that some columns of some situations are worse than in the last release, up to a bound.
 type exception struct {
@@ -23,12 +23,7 @@ type exception struct {
 }
 
 // accepted lists the findings that do not fail the search. The changelog names those that users would notice.
-var accepted = []exception{
-	{names: "flood.*/rack", columns: "p50-ms own-ms", factor: 7, worst: 0.7, utilization: 0.9, reason: fullLink},
-	{names: "flood.*/rack", columns: "p99-ms gap-ms", factor: 7, worst: 1.4, utilization: 0.9, reason: fullLink},
-}
-
-const fullLink = "a flood now fills its link, and other messages wait in its queue"
+var accepted = []exception{}
 
 // covers reports whether the exception accepts one of the losses of a finding.
 func (e exception) covers(f *finding, c change) bool {
