@@ -46,9 +46,12 @@ func (x *index) add(w *replication.Write, file uint64, offset int64) {
 			n++
 		}
 		x.spans[n].last = at
-		x.spans[n].bytes += len(e.Body) + frameBytes
+		x.spans[n].bytes += entryBytes(e)
 	}
 }
+
+// entryBytes returns the approximate length of an entry in a log file.
+func entryBytes(e replication.Entry) int { return len(e.Body) + frameBytes }
 
 func (s *span) accepts(file, epoch uint64) bool {
 	return s.file == file && s.head.Epoch == epoch && s.bytes < spanBytes
