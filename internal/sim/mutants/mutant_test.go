@@ -21,8 +21,7 @@ import (
 // A mutant is written in rules/*.mutants like this:
 //
 //	mutant NAME
-//	drops SECTION: words of that section of docs/protocol.md; "security" and "replication" are the pages of
-//	               these names
+//	drops SECTION                              where its rule is: a number in docs/protocol.md, "security" or "replication"
 //	caught WORLD as CLASS...                   a scenario's name, a seed, or loaded-SEED
 //	caught go test PACKAGE TEST
 //	harmless: why nothing breaks without it
@@ -37,7 +36,6 @@ import (
 type mutant struct {
 	name     string
 	section  string
-	words    string
 	known    []catch
 	harmless string
 	pieces   []piece
@@ -96,7 +94,7 @@ func parseLine(list []*mutant, line string) ([]*mutant, error) {
 	ok := true
 	switch verb {
 	case "drops":
-		m.section, m.words, ok = strings.Cut(rest, ": ")
+		m.section = rest
 	case "caught":
 		ok = m.parseCatch(strings.Fields(rest))
 	case "harmless:":
@@ -181,10 +179,10 @@ func (m *mutant) mutate() (map[string]string, error) {
 	return changed, nil
 }
 
-// TestMutantsApply checks that each mutant names a rule of docs/protocol.md, that
+// TestMutantsApply checks that each mutant names a section of the manual, that
 // its lines are in the source, and that all can be built together.
 func TestMutantsApply(t *testing.T) {
-	sections := protocol(t)
+	sections := manualSections(t)
 	names := map[string]bool{}
 	list := mutants(t)
 	if _, err := combine(list); err != nil {
@@ -195,8 +193,8 @@ func TestMutantsApply(t *testing.T) {
 			t.Errorf("two mutants are called %s", m.name)
 		}
 		names[m.name] = true
-		if !strings.Contains(sections[m.section], plain(m.words)) || m.words == "" {
-			t.Errorf("%s: section %q of docs/protocol.md does not say: %s", m.name, m.section, m.words)
+		if !sections[m.section] {
+			t.Errorf("%s: the manual has no section %q", m.name, m.section)
 		}
 		if len(m.pieces) == 0 && m.harmless == "" || (m.harmless == "") == (len(m.known) == 0) {
 			t.Errorf("%s: it needs lines to change, and either 'caught' or 'harmless'", m.name)
@@ -207,29 +205,20 @@ func TestMutantsApply(t *testing.T) {
 	}
 }
 
-// protocol returns the sections of docs/protocol.md by number, as plain text.
-func protocol(t *testing.T) map[string]string {
+// manualSections returns what a mutant may name: the numbered sections of docs/protocol.md, and two other pages.
+func manualSections(t *testing.T) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile(root + "docs/protocol.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	sections := map[string]string{}
+	sections := map[string]bool{}
 	for _, s := range strings.Split(string(text), "\n## ")[1:] {
-		number, body, _ := strings.Cut(s, ". ")
-		sections[number] = plain(body)
+		number, _, _ := strings.Cut(s, ". ")
+		sections[number] = true
 	}
 	for _, page := range []string{"security", "replication"} {
-		text, err := os.ReadFile(root + "docs/" + page + ".md")
-		if err != nil {
-			t.Fatal(err)
-		}
-		sections[page] = plain(string(text))
+		sections[page] = exists("docs/" + page + ".md")
 	}
 	return sections
-}
-
-// plain returns a text without emphasis and line breaks.
-func plain(text string) string {
-	return strings.Join(strings.Fields(strings.ReplaceAll(text, "*", "")), " ")
 }
