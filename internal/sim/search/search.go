@@ -81,7 +81,7 @@ const otherSeedsOffset = 1000
 
 // work compares situations until none is left, or ctx ends.
 func (s *search) work(ctx context.Context) error {
-	revision, err := startSimulator(ctx, s.revisionProgram)
+	revision, err := startSimulator(ctx, s.revisionProgram, collectEarly)
 	if err != nil {
 		return err
 	}
