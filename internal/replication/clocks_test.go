@@ -89,7 +89,7 @@ func TestLeadEndsDespiteJitterAndAFastMonotonicClock(t *testing.T) {
 	}
 }
 
-// TestClockConstants logs, with -v, what other values of the constants of docs/decisions/0049 would do.
+// TestClockConstants logs, with -v, what other values of the constants in clocks.go would do.
 func TestClockConstants(t *testing.T) {
 	testenv.Long(t)
 	for _, slowdown := range []int64{2, 4, 10, 100} {

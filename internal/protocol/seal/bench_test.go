@@ -60,7 +60,7 @@ func BenchmarkOpen(b *testing.B) {
 
 // BenchmarkLentPayload compares ways to seal a datagram whose payload is in memory of the
 // application, while its headers are in the send queue. AES-GCM of Go's library needs the
-// plaintext in one piece. The ways alternate. See docs/decisions/0026.
+// plaintext in one piece. The ways alternate. See docs/security.md.
 func BenchmarkLentPayload(b *testing.B) {
 	const header, frame, payload, datagrams = wire.HeaderBytes, 24, 1384, 1000
 	const size = header + frame + payload
