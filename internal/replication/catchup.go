@@ -1,8 +1,7 @@
 package replication
 
 // A replica that is behind, the receiver, fetches the log or a snapshot from another one, the supplier. It catches up
-// only if this transfer is faster than the log grows, so floods of commands yield to it. These rules affect only speed;
-// docs/catching-up.md has their reasons.
+// only if this transfer is faster than the log grows, so floods of commands yield to it. These rules affect only speed.
 //
 //	who        does what                                                          file
 //	receiver   sends a Want, and another one for each answer                      epoch_fetch.go
@@ -24,3 +23,7 @@ package replication
 //
 // They decide how much is submitted, but not by which lane. So however little the allowance, every waiting lane gets
 // its turn.
+//
+// Flow control alone would give a transfer at most half of a link, so it would merely keep pace with the log. A smaller
+// window for commands would not suffice either, because one large command at a time can take that half. Each transfer has
+// its own sliding window: bursts would leave a long path empty, and replicas in different processes cannot share a budget.

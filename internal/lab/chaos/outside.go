@@ -18,6 +18,22 @@ import (
 	"stampede/internal/lab/ledger"
 )
 
+// A run with a service is judged by what these users see during the faults:
+//
+//   - Callers in each replica's program add to counters, read them, give up, retry, and change the voters. They must see
+//     linearizable answers, and never two holders of one lease.
+//   - A caller with streams in each of these programs sends bursts, and closes some streams early. Its answers must be
+//     linearizable and in order, and a command that was not submitted must have no effect.
+//   - Three outside clients keep up to 4096 commands in flight, and set and cancel the alarm. Each command must take effect
+//     once and in order, with a result that equals its event. While they are answered, the agreed time must advance at least
+//     half as fast as the real one.
+//   - Three followers, one of them of a single topic, must see the same events without a gap or a duplicate. The time never
+//     goes back, and is ahead only if several clocks are. Each alarm comes once, neither early nor after a later command.
+//   - An operator takes a backup about every five seconds and after the last fault, and runs it under another name. It must
+//     have all commands that were answered before it began.
+//   - An operator raises MaxVersion in the middle of the run, or every 30 s if that is sooner. Each change of the version
+//     must cause one upgrade step.
+
 // outside is the clients of the service that are not in the cluster. They run in the lab's process, so they
 // outlive all replicas. Their sockets are on the hosts, so the faults of the network hit them.
 type outside struct {

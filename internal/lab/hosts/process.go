@@ -3,7 +3,8 @@
 //
 // A Launcher is the way to a host: the first words of a command that runs its other words
 // there. "ip netns exec NAME" reaches a host of package lab. On another machine, which "ssh
-// NAME" reaches, an agent starts the processes: see Machine.
+// NAME" reaches, an agent starts the processes: see Machine. With one ssh for each process,
+// signals would end ssh instead, srun would take a second each time, and files would stay behind.
 //
 // A process ends when its input ends, or when it is killed. It never outlives
 // the process that started it.

@@ -140,7 +140,7 @@ func TestVectorsInPython(t *testing.T) {
 func writeVectors(t *testing.T) {
 	c := vectorConfiguration{Epoch: 1_766_000_000_005, Representative: 1, Incarnation: 1_766_000_000_001}
 	v := &vectors{
-		Comment: "Test vectors for the section Sealing of docs/protocol.md. Bytes, and the tag, are in hexadecimal digits. " +
+		Comment: "Test vectors for the section Encryption of docs/protocol.md. Bytes, and the tag, are in hexadecimal digits. " +
 			"The field check is 0 in clear. All nonces of 24 bytes are made from the same random bytes. The datagrams arrive in this order at a member that has the key and has opened nothing before.",
 		Cluster: 0x11223344556677, Key: fmt.Sprintf("%x", "a key for test vectors, no other"),
 		Random: fmt.Sprintf("%x", "nonces of 24 bytes: 1234"),

@@ -1,4 +1,4 @@
-"""Opens sealed datagrams: a second implementation of the section "Sealing" of docs/protocol.md.
+"""Opens sealed datagrams: a second implementation of the section "Encryption" of docs/protocol.md.
 
 python3 open.py vectors.json checks every derived key, datagram and verdict in that file. It
 needs the module cryptography.
