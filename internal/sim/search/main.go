@@ -4,11 +4,15 @@
 //	go run ./internal/sim/search                      search for ten minutes
 //	go run ./internal/sim/search -time 20m bf003f62   compare with another revision
 //	go run ./internal/sim/search -only NAME           repeat a finding
+//	go run ./internal/sim/search -promise -time 1m    only check the latency beside a slow member
 //	go run ./internal/sim/search -script NAME         print a world, for stampede sim --verbose
 //
 // A situation that looks worse runs again with more seeds (compare.go). The confirmed ones are printed, the worst first.
 // Their names are those of package situation, so a finding can become a row of internal/sim/speed.
-// The report ends with the ten healthy floods that are farthest below the goodput that their links allow.
+//
+// A comparison misses a fault that both sides have. So the report ends with two yardsticks, which do not fail the search:
+// the ten healthy floods that are farthest below the goodput that their links allow, and the ten steady loads with the
+// highest p99 latency among those for which docs/promises.md promises 5 ms.
 //
 // The exit status is 1 if the working tree breaks a promise, unless the revision fails there in the same way. It is also 1
 // if, in a situation with at most one fault,
@@ -46,6 +50,7 @@ type options struct {
 	seed           uint64
 	only           string
 	otherSeeds     bool
+	promise        bool
 }
 
 func main() {
@@ -55,6 +60,7 @@ func main() {
 	flag.Uint64Var(&o.seed, "seed", 0, "the seed from which situations are drawn (default: a fresh one)")
 	flag.StringVar(&o.only, "only", "", "run only the situations with these `names`, separated by spaces")
 	flag.BoolVar(&o.otherSeeds, "other-seeds", false, "give the working tree other seeds; against HEAD, each finding is then a false alarm")
+	flag.BoolVar(&o.promise, "promise", false, "draw only steady loads with a promised latency, and measure each once instead of comparing it")
 	script := flag.String("script", "", "print the world of the situation with this `name`, for the seed 1 or that of -seed")
 	flag.Usage = func() {
 		fmt.Fprintln(printable.Stderr, "usage: go run ./internal/sim/search [flags] [revision]")
@@ -121,6 +127,9 @@ func run(ctx context.Context, out io.Writer, progress *printable.Progress, o opt
 	progress.Clear()
 	s.report.print(out)
 	if o.only == "" {
+		if o.promise {
+			fmt.Fprint(out, "-promise ")
+		}
 		fmt.Fprintf(out, "-seed %d -count %d draws the same situations\n", o.seed, s.drawn)
 	}
 	switch {
@@ -128,7 +137,7 @@ func run(ctx context.Context, out io.Writer, progress *printable.Progress, o opt
 		return err
 	case s.report.severe() > 0:
 		return errSevere
-	case s.report.compared() == 0:
+	case len(s.report.withFigures()) == 0:
 		return errors.New("nothing was compared: give more time, or name a revision that can run the situations")
 	case s.count > 0 && (s.drawn < s.count || len(s.report.findings[unfinished]) > 0):
 		return errors.New("the time has run out before the last situation: give more with -time, or see whether an unfinished one hangs")

@@ -33,11 +33,20 @@ func (r *report) compared() int {
 	return len(r.findings[similar]) + len(r.findings[better]) + len(r.findings[worse])
 }
 
+// withFigures returns a new slice of the findings to which the yardsticks have been applied.
+func (r *report) withFigures() []finding {
+	return slices.Concat(r.findings[similar], r.findings[better], r.findings[worse], r.findings[measured])
+}
+
 // summary returns the counts in one line.
 func (r *report) summary() string {
-	return fmt.Sprintf("%d compared: %d worse, %d better; %d broken, %d not comparable",
+	counts := fmt.Sprintf("%d compared: %d worse, %d better; %d broken, %d not comparable",
 		r.compared(), len(r.findings[worse]), len(r.findings[better]),
 		len(r.findings[broken])+len(r.findings[brokenBefore]), len(r.findings[unavailable]))
+	if n := len(r.findings[measured]); n > 0 {
+		counts += fmt.Sprintf(", %d only measured", n)
+	}
+	return counts
 }
 
 // severe returns the number of findings that fail the search.
@@ -50,7 +59,7 @@ func (r *report) severe() (n int) {
 	return n
 }
 
-// print lists the broken promises, the worse situations with the worst first, and the floods that use their links least.
+// print lists the broken promises, the worse situations with the worst first, and the yardsticks.
 func (r *report) print(out io.Writer) {
 	for _, f := range r.findings[broken] {
 		fmt.Fprintf(out, "BROKEN %s\n\t%s\n\t%s\n", f.Name, f.reason, r.command(f))
@@ -86,17 +95,17 @@ func (r *report) print(out io.Writer) {
 	for _, f := range r.findings[unfinished] {
 		fmt.Fprintf(out, "unfinished at seed %d: %s\n", f.seeds, f.Name)
 	}
-	r.printYardstick(out)
+	r.printUtilizations(out)
+	r.printLatencies(out)
 	fmt.Fprintf(out, "against %s, %s\n", r.revision, r.summary())
 }
 
-// yardstickLines is the number of floods that printYardstick lists.
+// yardstickLines is the number of situations that each yardstick lists.
 const yardstickLines = 10
 
-// printYardstick lists the healthy floods with the lowest utilization. It shows what is slow in both revisions.
-func (r *report) printYardstick(out io.Writer) {
-	floods := slices.Concat(r.findings[similar], r.findings[better], r.findings[worse])
-	floods = slices.DeleteFunc(floods, func(f finding) bool { return !f.IsHealthyFlood() })
+// printUtilizations lists the healthy floods with the lowest utilization. It shows what is slow in both revisions.
+func (r *report) printUtilizations(out io.Writer) {
+	floods := slices.DeleteFunc(r.withFigures(), func(f finding) bool { return !f.IsHealthyFlood() })
 	if len(floods) == 0 {
 		return
 	}
@@ -106,6 +115,27 @@ func (r *report) printYardstick(out io.Writer) {
 	fmt.Fprintln(out, "healthy floods that get the smallest fraction of what their links allow:")
 	for _, f := range floods[:min(len(floods), yardstickLines)] {
 		fmt.Fprintf(out, "\t%.2f %s\n", f.utilization, f.Name)
+	}
+}
+
+// printLatencies lists the steady loads with the highest p99 among those that have a promise for it.
+func (r *report) printLatencies(out io.Writer) {
+	loads := slices.DeleteFunc(r.withFigures(), func(f finding) bool { return f.p99 == 0 })
+	if len(loads) == 0 {
+		return
+	}
+	slices.SortFunc(loads, func(a, b finding) int {
+		return cmp.Or(cmp.Compare(b.p99, a.p99), strings.Compare(a.Name, b.Name))
+	})
+	late := 0
+	for _, f := range loads {
+		if f.p99 > situation.PromisedP99 {
+			late++
+		}
+	}
+	fmt.Fprintf(out, "steady loads with the highest p99 in ms (%d of %d exceed the promised %v):\n", late, len(loads), situation.PromisedP99)
+	for _, f := range loads[:min(len(loads), yardstickLines)] {
+		fmt.Fprintf(out, "\t%s %s\n", situation.Format(1000*f.p99.Seconds(), 3), f.Name)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"stampede/internal/sim"
 	"stampede/internal/sim/situation"
 	"stampede/internal/text/printable"
 )
@@ -95,13 +96,17 @@ func (s *search) work(ctx context.Context) error {
 	if s.otherSeeds {
 		p.treeOffset = otherSeedsOffset
 	}
+	judge := p.compare
+	if s.promise {
+		judge = p.measure
+	}
 	deadline, _ := ctx.Deadline()
 	for {
 		next, err := s.next()
 		if next == nil {
 			return err
 		}
-		f, err := p.compare(next)
+		f, err := judge(next)
 		if err != nil {
 			f.verdict = unfinished
 		}
@@ -123,7 +128,12 @@ func (s *search) next() (*situation.Situation, error) {
 	if s.named != nil {
 		return s.named[s.drawn-1], nil
 	}
-	return situation.Parse(situation.Draw(s.rng))
+	for {
+		drawn, err := situation.Parse(situation.Draw(s.rng))
+		if err != nil || !s.promise || drawn.PromisesLatency(sim.Speed{}) {
+			return drawn, err
+		}
+	}
 }
 
 func (s *search) note(f finding, left time.Duration) {

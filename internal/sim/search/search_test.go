@@ -171,10 +171,47 @@ func TestYardstickListsTheTenWorstHealthyFloods(t *testing.T) {
 		}
 	}
 	var out strings.Builder
-	r.printYardstick(&out)
+	r.printUtilizations(&out)
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n\t")[1:]
 	if len(lines) != 10 || lines[0] != "0.08 flood/link12000" || lines[9] != "0.30 flood/link3000" {
 		t.Errorf("got\n%s", &out)
+	}
+}
+
+func TestYardstickListsTheTenWorstSteadyLoadsWithoutFailing(t *testing.T) {
+	var r report
+	for n := 1; n <= 12; n++ {
+		same := always(sim.Speed{P99: time.Duration(n) * time.Millisecond})
+		for _, place := range []string{"/follower", "/sequencer"} {
+			r.add(compare(t, "steady/outage"+strconv.Itoa(n)+place, pair{revision: same, tree: same}))
+		}
+	}
+	var out strings.Builder
+	r.print(&out)
+	const first, last = "(7 of 12 exceed the promised 5ms):\n\t12 steady/outage12/follower\n", "\t3 steady/outage3/follower\nagainst"
+	if !strings.Contains(out.String(), first) || !strings.Contains(out.String(), last) || r.severe() != 0 {
+		t.Errorf("%d are severe in\n%s", r.severe(), &out)
+	}
+}
+
+func TestPromiseAloneNeedsTheRevisionOnlyAfterAFailure(t *testing.T) {
+	s := search{options: options{root: "../../..", promise: true}}
+	if err := s.plan(); err != nil {
+		t.Fatal(err)
+	}
+	for range 10 {
+		next, err := s.next()
+		if err != nil {
+			t.Fatal(err)
+		}
+		f, err := pair{tree: always(sim.Speed{P99: us})}.measure(next)
+		if err != nil || f.verdict != measured || f.p99 != us {
+			t.Errorf("%s: verdict %d, p99 %v, error %v", next.Name, f.verdict, f.p99, err)
+		}
+		f, err = pair{revision: gaps(100), tree: gaps(0)}.measure(next)
+		if err != nil || f.verdict != broken {
+			t.Errorf("%s: a new failure has the verdict %d, error %v", next.Name, f.verdict, err)
+		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 //	LINK               the rate and the queue of the cluster's ports
 //	QUEUE              the bytes of such a queue
 //	BUFFER             the same, but at most those of a slow switch
+//	JUMBO              the commands that give LAST an MTU of 9000
 type part struct {
 	setup     string // commands before the hosts start
 	load      string // commands once they are together
@@ -31,11 +32,17 @@ type part struct {
 	absent  bool // whether the hosts at its place are down until the condition begins
 	returns bool // whether the condition is a replica that must catch up
 
+	duration time.Duration // time after which the condition ends by itself, or 0
+
+	byteRate float64 // bytes that a steady load adds to its busiest sender's history in a second; 0 for other loads
+	unsteady bool    // whether there is traffic without a byteRate, such as a flood or a burst
+
 	unicast  bool
 	hiccups  bool   // whether the setup makes hosts pause now and then
 	flooders string // the hosts that flood
 
 	hosts     int
+	trip      time.Duration // longest round trip between hosts, if the name sets one
 	mbit      float64       // rate of each port
 	lastMbit  float64       // rate of the port of LAST, if that differs
 	queue     time.Duration // time in which a port sends its full queue
@@ -53,20 +60,30 @@ var defaults = part{hosts: 3, mbit: 1000, queue: 8 * ms, guarantee: "agreed", si
 
 const ms = time.Millisecond
 
+// The sizes of a full datagram with an MTU of 1500 and 9000.
+const (
+	datagramBytes = 1472
+	jumboBytes    = 8972
+)
+
 // stockDatagrams is the number of full datagrams that a socket holds with Linux's stock net.core.rmem_max of 208 KiB.
 // The kernel doubles that value, and charges about 900 bytes more than a datagram has.
-const stockDatagrams = 2 * 208 << 10 / (1472 + 900)
+const stockDatagrams = 2 * 208 << 10 / (datagramBytes + 900)
 
 // graded has the words that end with a degree.
 var graded = map[string]func(degree float64) part{
 	// Loads. A rate counts the messages or commands of one host in a second.
-	"even": func(rate float64) part { return loaded("load all GUARANTEE size 64 rate %.0f", rate) },
-	"sole": func(rate float64) part { return loaded("load BUSIEST GUARANTEE size 64 rate %.0f", rate) },
+	"even": func(rate float64) part { return paced(64*rate, "load all GUARANTEE size 64 rate %.0f", rate) },
+	"sole": func(rate float64) part { return paced(64*rate, "load BUSIEST GUARANTEE size 64 rate %.0f", rate) },
 	"busy": func(rate float64) part {
-		return loaded("load BUSIEST GUARANTEE size 64 rate 2000; load REST GUARANTEE size 64 rate %.0f", rate)
+		return paced(64*max(2000, rate), "load BUSIEST GUARANTEE size 64 rate 2000; load REST GUARANTEE size 64 rate %.0f", rate)
 	},
-	"varied": func(rate float64) part { return loaded("load HEALTHY GUARANTEE size 16..16000 rate %.0f", rate) },
-	"steady": func(rate float64) part { return loaded("load HEALTHY GUARANTEE size 1350 rate %.0f", rate) },
+	"varied": func(rate float64) part {
+		return paced(8000*rate, "load HEALTHY GUARANTEE size 16..16000 rate %.0f", rate)
+	},
+	"steady": func(rate float64) part {
+		return paced(datagramBytes*rate, "load HEALTHY GUARANTEE size 1350 rate %.0f", rate)
+	},
 	"bursts": func(messages float64) part { return eachSecond("size 64 times %.0f", messages) },
 	"twobursts": func(messages float64) part {
 		p := eachSecond("size 1350 times %.0f", messages)
@@ -83,9 +100,9 @@ var graded = map[string]func(degree float64) part{
 		p.setup = fmt.Sprintf("set message %.0f", 1000*kB)
 		return p
 	},
-	"neighbors": func(rate float64) part { return loaded("load REST agreed size 64 rate %.0f", rate) },
+	"neighbors": func(rate float64) part { return paced(64*rate, "load REST agreed size 64 rate %.0f", rate) },
 	"commands": func(rate float64) part {
-		return part{setup: "service all", load: fmt.Sprintf("call HEALTHY rate %.0f", rate)}
+		return part{setup: "service all", load: fmt.Sprintf("call HEALTHY rate %.0f", rate), byteRate: 64 * rate}
 	},
 
 	// Services. The degree is the number of callers, the window of a stream, or commands in a second.
@@ -110,7 +127,8 @@ var graded = map[string]func(degree float64) part{
 	// Until the crash the links are fast, and a first burst opens the window, so that all these datagrams can be in flight.
 	"oneholder": func(datagrams float64) part {
 		return part{
-			setup: "set notice on; set sequencer fixed",
+			unsteady: true,
+			setup:    "set notice on; set sequencer fixed",
 			condition: "port all rate 100000000; send SLOW agreed size 1350 times 1500; wait 200ms;" +
 				"drop stream piece of SLOW to OTHERS as data; drop nack as requests;" +
 				fmt.Sprintf("send SLOW agreed size 1350 times %.0f; wait 30ms;", datagrams) +
@@ -122,6 +140,7 @@ var graded = map[string]func(degree float64) part{
 	"down":   func(n float64) part { return interrupted(n, "crash SLOW", "start SLOW") },
 	"pause":  func(n float64) part { return interrupted(n, "pause SLOW", "resume SLOW") },
 	"outage": func(n float64) part { return interrupted(n, "unplug SLOW", "plug SLOW") },
+	"split":  func(n float64) part { return interrupted(n, "partition HEALTHY | SLOW", "partition 1 OTHERS") },
 	"cut":    func(n float64) part { return interrupted(n, "cut 1-LAST", "restore 1-LAST") },
 
 	// Lasting conditions
@@ -144,7 +163,7 @@ var graded = map[string]func(degree float64) part{
 
 	// Clusters. A distance is a round trip in ms.
 	"rack": func(trip float64) part {
-		return part{setup: fmt.Sprintf("network delay %v jitter %v", millis(trip/2), millis(trip/10))}
+		return part{setup: fmt.Sprintf("network delay %v jitter %v", millis(trip/2), millis(trip/10)), trip: millis(trip)}
 	},
 	"zones": func(trip float64) part { return apart("ZONES", trip) },
 	"away":  func(trip float64) part { return apart("AWAY", trip) },
@@ -164,11 +183,11 @@ var graded = map[string]func(degree float64) part{
 // parts has the words without a degree.
 var parts = map[string]part{
 	// Loads
-	"sparse":    loaded("load HEALTHY GUARANTEE size 64 rate 20"),
+	"sparse":    paced(64*20, "load HEALTHY GUARANTEE size 64 rate 20"),
 	"even":      graded["even"](200),
 	"busy":      graded["busy"](100),
-	"lone":      {load: "load LAST GUARANTEE size 64 rate 2000", healthy: "all"},
-	"dense":     loaded("load HEALTHY GUARANTEE size 64 rate 8000; load all GUARANTEE size 64 rate 1000"),
+	"lone":      {load: "load LAST GUARANTEE size 64 rate 2000", byteRate: 64 * 2000, healthy: "all"},
+	"dense":     paced(64*9000, "load HEALTHY GUARANTEE size 64 rate 8000; load all GUARANTEE size 64 rate 1000"),
 	"bursts":    graded["bursts"](2000),
 	"large":     graded["large"](200),
 	"steady":    graded["steady"](600),
@@ -179,6 +198,9 @@ var parts = map[string]part{
 	"allflood":  flooded("1 OTHERS", ""),
 	"pair":      {mbit: 75, queue: 100 * ms, flooders: "1 LAST", load: "load 1 LAST GUARANTEE size 1350"},
 	"commands":  graded["commands"](100),
+
+	// Host 1 sends 32 MB as fast as it can. The loads that follow in the name begin when it has finished.
+	"firstflood": loaded("send 1 GUARANTEE size 16000 times 2000; send 1 agreed end; until 1 delivered end within 1m"),
 
 	// Senders
 	"unordered": {guarantee: "unordered"},
@@ -217,6 +239,8 @@ var parts = map[string]part{
 	// Clusters
 	"unicast":  {setup: "set transport unicast", unicast: true},
 	"stock":    {setup: fmt.Sprintf("set window %d; set buffer %[1]d", stockDatagrams)},
+	"twolinks": {setup: "set links 2"},
+	"jumbo":    {setup: "JUMBO"},
 	"fixed":    {setup: "set sequencer fixed"},
 	"notice":   {setup: "set notice on"},
 	"somemiss": {setup: "set notice on; drop leave to 3"},
@@ -234,6 +258,11 @@ var parts = map[string]part{
 func millis(n float64) time.Duration { return time.Duration(n*1000+0.5) * time.Microsecond }
 
 func loaded(format string, args ...any) part { return part{load: fmt.Sprintf(format, args...)} }
+
+// paced returns a steady load.
+func paced(byteRate float64, format string, args ...any) part {
+	return part{load: fmt.Sprintf(format, args...), byteRate: byteRate}
+}
 
 // served returns a load on a service whose messages can have 1 MiB, as they can by default outside the simulator.
 func served(format string, degree float64) part {
@@ -261,10 +290,10 @@ func lasting(format string, args ...any) part {
 // interrupted returns a condition that ends by itself. The script command "every" runs end twice: before begin, where
 // it has no effect, and again after length ms.
 func interrupted(length float64, begin, end string) part {
-	return part{condition: fmt.Sprintf("every %v times 2 do %s; %s", millis(length), end, begin)}
+	return part{condition: fmt.Sprintf("every %v times 2 do %s; %s", millis(length), end, begin), duration: millis(length)}
 }
 
 // apart returns a cluster in which some paths have a round trip of so many ms.
 func apart(paths string, trip float64) part {
-	return part{setup: fmt.Sprintf("path %s delay %v jitter %v", paths, millis(trip/2), millis(trip/20))}
+	return part{setup: fmt.Sprintf("path %s delay %v jitter %v", paths, millis(trip/2), millis(trip/20)), trip: millis(trip)}
 }

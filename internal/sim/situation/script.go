@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+
+	"stampede/internal/protocol/core"
 )
 
 // Script returns the simulator's script for this situation with the given seed.
@@ -88,7 +90,17 @@ func (s *Situation) expand(commands string) string {
 		"LINK", fmt.Sprintf("rate %.0f queue %d", 1000*s.sum.mbit, queue),
 		"QUEUE", fmt.Sprint(queue),
 		"BUFFER", fmt.Sprint(min(queue, 128_000)),
+		"JUMBO", s.jumboSettings(),
 	).Replace(commands)
+}
+
+// jumboSettings returns the commands that give the last host long datagrams. A script counts the window and the history in
+// datagrams, so they must be set again to keep their default sizes in bytes.
+func (s *Situation) jumboSettings() string {
+	hosts := s.sum.hosts
+	window := core.DefaultWindow(hosts) / jumboBytes
+	history := defaultHistory(hosts) / 2 / jumboBytes
+	return fmt.Sprintf("set datagram %[2]d of %[1]d; set window %[3]d of %[1]d; set history %[4]d of %[1]d", hosts, jumboBytes, window, history)
 }
 
 // paths lists the pairs of different hosts that match, with a separator such as - or > between their ids.

@@ -39,6 +39,6 @@ func (s *Situation) Utilization(goodput float64) float64 {
 
 // IsHealthyFlood reports whether some host floods and nothing disturbs the cluster, so that it could fill its links.
 func (s *Situation) IsHealthyFlood() bool {
-	disturbed := s.sum.hiccups || slices.ContainsFunc(s.conditions, func(c condition) bool { return c.condition != "" })
+	disturbed := s.sum.hiccups || len(s.disturbances()) > 0
 	return s.sum.flooders != "" && !disturbed
 }
