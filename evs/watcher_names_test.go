@@ -48,6 +48,9 @@ func init() {
 		if a := slices.DeleteFunc(slices.Clone(nameServer.names[host]), otherVersion); len(a) > 0 {
 			return a, nil
 		}
+		if host == "servfail.test" {
+			return nil, &net.DNSError{Err: "server misbehaving", Name: host, IsTemporary: true}
+		}
 		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 	}
 }
