@@ -22,6 +22,7 @@ type watched struct {
 	log   strings.Builder // what was read
 }
 
+// watch starts a command, and kills it at the end of the test. A test that has failed prints its standard error.
 func watch(t *testing.T, cmd *exec.Cmd) *watched {
 	t.Helper()
 	cmd.Stderr = nil
@@ -32,8 +33,16 @@ func watch(t *testing.T, cmd *exec.Cmd) *watched {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { cmd.Process.Kill() }) // the context's kill is asynchronous, and the test binary may end before it
-	return &watched{cmd: cmd, lines: bufio.NewReader(pipe)}
+	w := &watched{cmd: cmd, lines: bufio.NewReader(pipe)}
+	t.Cleanup(func() {
+		cmd.Process.Kill() // the context's kill is asynchronous, and the test binary may end before it
+		if t.Failed() {
+			time.AfterFunc(5*time.Second, func() { pipe.Close() }) // a child of the command may keep the pipe open
+			io.Copy(&w.log, w.lines)
+			t.Logf("%s:\n%s", cmd, &w.log)
+		}
+	})
+	return w
 }
 
 // await returns when a line has all of the texts.
