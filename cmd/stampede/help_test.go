@@ -38,7 +38,7 @@ func TestEveryVerbHasLongHelpWithAnExample(t *testing.T) {
 		if v.Short == "" || strings.HasSuffix(v.Short, ".") || len(v.Long) <= len(v.Short) {
 			t.Errorf("%s: short help %q, long %q", v.CommandPath(), v.Short, v.Long)
 		}
-		for _, line := range strings.Split(v.Example, "\n") {
+		for _, line := range strings.Split(strings.ReplaceAll(v.Example, "&&\n", "&&"), "\n") {
 			if !strings.HasPrefix(line, "  ") || !strings.Contains(line, v.CommandPath()) {
 				t.Errorf("%s: example %q", v.CommandPath(), line)
 			}

@@ -111,12 +111,16 @@ func (j *Journal) OpenSnapshot(s replication.SnapshotInfo) (*Snapshot, error) {
 }
 
 // Check reads all of the snapshot, and returns an error if it is damaged, or ctx ends.
-func (s *Snapshot) Check(ctx context.Context) error {
+func (s *Snapshot) Check(ctx context.Context) error { return s.CheckWithProgress(ctx, func() {}) }
+
+// CheckWithProgress is like Check, and calls progress after each read.
+func (s *Snapshot) CheckWithProgress(ctx context.Context, progress func()) error {
 	sum := crc32.New(castagnoli)
 	in, buffer := s.Reader(), make([]byte, 1<<20)
 	var bytes int64
 	for ctx.Err() == nil {
 		n, err := in.Read(buffer)
+		progress()
 		sum.Write(buffer[:n])
 		bytes += int64(n)
 		switch {
