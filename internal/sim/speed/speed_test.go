@@ -30,8 +30,10 @@ func readTable(t testing.TB) record {
 func TestEachRowHasAWorldAndFigures(t *testing.T) {
 	r := readTable(t)
 	for row := range strings.FieldsSeq(rows) {
-		if _, err := situation.Parse(row); err != nil {
+		if s, err := situation.Parse(row); err != nil {
 			t.Error(err)
+		} else if s.HasSlowLinks() && !strings.HasSuffix(row, "/long") {
+			t.Errorf("%s has slow links, so it must end with /long", row)
 		}
 		if r[row] == nil {
 			t.Errorf("%s is named twice, or is not in table.txt", row)
