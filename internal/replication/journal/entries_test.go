@@ -111,10 +111,8 @@ func TestOpenEntriesOutliveASnapshot(t *testing.T) {
 	if _, err := j.OpenEntries(0, 40); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("opening replaced entries: %v", err)
 	}
-	for i := range 40 {
-		if entries, err := e.Next(); len(entries) != 1 {
-			t.Fatalf("record %d has %v, %v", i, entries, err)
-		}
+	if entries, err := e.Next(); len(entries) != 40 {
+		t.Fatalf("%d entries, %v", len(entries), err)
 	}
 }
 

@@ -32,7 +32,11 @@ func (r *reclaimer) remove(d disk, names []string) {
 	var files []file
 	for _, name := range names {
 		if runtime.GOOS != "windows" { // which cannot remove an open file
-			if f, err := d.Open(name); err == nil {
+			switch f, err := d.Open(name); {
+			case err != nil:
+			case len(files) >= maxShortFiles && isShort(f):
+				f.Close()
+			default:
 				files = append(files, f)
 			}
 		}
