@@ -32,7 +32,9 @@ var errCheckpoint = errors.New("the checkpoint is damaged, or of a later release
 func (c *Checkpoint) Append(b []byte, s *Sessions) []byte {
 	w := bytes.NewBuffer(appendUints(append(b, checkpointMagic...),
 		c.Token, c.Lineage, c.Snapshot, uint64(c.Logged), uint64(c.Planned), s.progress.Switched))
-	s.Save(w) // a Buffer returns no errors
+	saved := s.Capture()
+	w.Grow(saved.bytes)
+	saved.Save(w) // a Buffer returns no errors
 	s.Tail()(w)
 	return binary.LittleEndian.AppendUint32(w.Bytes(), crc32.Checksum(w.Bytes()[len(b):], castagnoli))
 }
