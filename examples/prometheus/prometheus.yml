@@ -8,11 +8,12 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
+  # Daemons. Remove this job if all programs embed their processors.
   - job_name: stampede
     static_configs:
       - targets: ["127.0.0.1:9750"]
 
-  # Replicated services: programs that use package evs/replica, and serve its metrics.
+  # Replicated services: programs that use package evs/replica, and serve its metrics. Remove this job if there are none.
   - job_name: stampede-services
     static_configs:
       - targets: ["127.0.0.1:9751"]
