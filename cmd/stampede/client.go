@@ -171,7 +171,7 @@ func whoMayConnect(socket string) string {
 			}
 		}
 	}
-	return "the daemon's settings socket-mode and socket-group say who may connect"
+	return "the daemon's settings socket-mode and socket-group say who may connect; an admin socket is only for root and its program's user"
 }
 
 // whyLate returns the reason if the daemon can do nothing at present, and "" otherwise.

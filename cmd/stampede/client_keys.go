@@ -24,6 +24,9 @@ new key to the daemon's key file, and let the daemon read it with add. On one
 host, make all daemons use the new key. Then remove the old key from each file.
 Finally, on one host, drop the old key.
 
+For a program that embeds its processor, name its admin socket with --socket. If
+it has none, restart the program in place of add: it reads its key file then.
+
 The commands name a key by its ID, which stampede keygen prints and which is not
 secret. The daemon's settings say who may do this (admin-users).`,
 		Example: `  stampede keys list

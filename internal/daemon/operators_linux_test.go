@@ -98,3 +98,14 @@ func TestOperatorsCanConnect(t *testing.T) {
 		}
 	})
 }
+
+func TestAdminSocketRefusesOtherUsersAtAnyMode(t *testing.T) {
+	testenv.NeedRoot(t)
+	bubble.Run(t, func(t *testing.T) {
+		r := newRig(t, ServerOptions{embedded: true})
+		r.openToAll()
+		if a := r.rawClientOf(65534).readAnswer(); a.Status != ipc.StatusDenied {
+			t.Errorf("another user got %v: %s", a.Status, a.Body)
+		}
+	})
+}
