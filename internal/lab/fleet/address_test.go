@@ -1,6 +1,7 @@
 package fleet
 
 import (
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
@@ -56,5 +57,13 @@ func TestNetworkOfMachines(t *testing.T) {
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%q in %q: %s, want %s", c.machines, c.network, got, c.want)
 		}
+	}
+}
+
+func TestCardWithoutALinkComesLast(t *testing.T) {
+	const connected = net.FlagUp | net.FlagRunning
+	got := connectedFirst([]net.Interface{{Name: "a", Flags: net.FlagUp}, {Name: "b", Flags: connected}, {Name: "c", Flags: connected}})
+	if order := got[0].Name + got[1].Name + got[2].Name; order != "bca" {
+		t.Errorf("the order is %s, want bca", order)
 	}
 }
