@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"encoding/binary"
 	"slices"
 	"strings"
 	"testing"
@@ -159,5 +160,37 @@ func TestDeepestEnabledIdleStateIsRead(t *testing.T) {
 	}
 	if got, want := made(texts).cores().Idle, (IdleState{"C6", 170 * time.Microsecond}); got != want {
 		t.Errorf("%+v, want %+v", got, want)
+	}
+}
+
+func TestIdleStatesThatPMQoSForbidsAreLeftOut(t *testing.T) {
+	const unlimited = 2_000_000_000 // the kernel's default
+	for _, c := range []struct {
+		global           uint32
+		cpu0, cpu1, want string
+	}{
+		{unlimited, "0", "0", "C6"},
+		{170, "0", "0", "C6"},
+		{10, "0", "200", "C1"},
+		{0, "0", "0", ""},
+		{unlimited, "n/a", "0", "C6"},
+		{unlimited, "n/a", "169", "C1"},
+		{unlimited, "n/a", "n/a", ""},
+	} {
+		texts := map[string]string{"dev/cpu_dma_latency": string(binary.NativeEndian.AppendUint32(nil, c.global))}
+		for core, limit := range map[string]string{"cpu0": c.cpu0, "cpu1": c.cpu1} {
+			for file, text := range map[string]string{
+				"power/pm_qos_resume_latency_us": limit,
+				"cpuidle/state1/name":            "C1",
+				"cpuidle/state1/latency":         "2",
+				"cpuidle/state2/name":            "C6",
+				"cpuidle/state2/latency":         "170",
+			} {
+				texts["sys/devices/system/cpu/"+core+"/"+file] = text + "\n"
+			}
+		}
+		if got := made(texts).cores().Idle.Name; got != c.want {
+			t.Errorf("%+v: the deepest state is %q", c, got)
+		}
 	}
 }
