@@ -15,7 +15,8 @@ import (
 	"stampede/wire/layout"
 )
 
-// FuzzFields makes the checks of FuzzCheck with the boundary values of each field, size and list of a datagram.
+// FuzzFields makes the checks of FuzzCheck with the boundary values of each field, size and list of a datagram,
+// and with the variants of tryEncodings.
 func FuzzFields(f *testing.F) {
 	for _, b := range wire.FuzzSeeds() {
 		f.Add(shorten(b))
@@ -30,7 +31,7 @@ func FuzzFields(f *testing.F) {
 			}
 		}()
 		original := wire.WithValidHeader(b)
-		boundary.Explore(original, fieldsOf, func(variant []byte) wire.Verdict {
+		check := func(variant []byte) wire.Verdict {
 			b = variant
 			v := wire.CheckDatagram(t, b)
 			if v == wire.OK && len(b) < len(original) { // what it lacks must not remain from the original
@@ -40,7 +41,9 @@ func FuzzFields(f *testing.F) {
 				t.FailNow()
 			}
 			return v
-		})
+		}
+		boundary.Explore(original, fieldsOf, check)
+		tryEncodings(original, check)
 		b = nil
 	})
 }
@@ -78,16 +81,20 @@ func readFields(b []byte) *datagramFields {
 // the length fields that count these bytes.
 func (d *datagramFields) addPart(offset, size int, lengths []int, f boundary.Field) {
 	part := f.With
-	f.With = func(v uint64) []byte {
-		b := slices.Concat(d.b[:offset], part(v), d.b[offset+size:])
-		for _, at := range lengths {
-			if at+2 <= len(b) {
-				binary.LittleEndian.PutUint16(b[at:], binary.LittleEndian.Uint16(b[at:])+uint16(len(b)-len(d.b)))
-			}
-		}
-		return b
-	}
+	f.With = func(v uint64) []byte { return splice(d.b, offset, size, lengths, part(v)) }
 	d.all = append(d.all, f)
+}
+
+// splice returns a copy of a datagram in which part replaces size bytes at an offset. It adjusts the length fields
+// whose offsets are in lengths.
+func splice(datagram []byte, offset, size int, lengths []int, part []byte) []byte {
+	b := slices.Concat(datagram[:offset], part, datagram[offset+size:])
+	for _, at := range lengths {
+		if at+2 <= len(b) {
+			binary.LittleEndian.PutUint16(b[at:], binary.LittleEndian.Uint16(b[at:])+uint16(len(part)-size))
+		}
+	}
+	return b
 }
 
 func (d *datagramFields) walk(parent *layout.Node, lengths []int) {

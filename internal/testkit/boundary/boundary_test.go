@@ -14,7 +14,7 @@ func TestBothSidesOfEachLimitAreTried(t *testing.T) {
 		tried[v] = true
 		return low <= v && v <= high
 	})
-	for _, v := range []uint64{0, low - 1, low, high, high + 1, 1 << 63, 1<<64 - 1} {
+	for _, v := range []uint64{0, low - 1, low, high, high + 1, 1 << 63, 1<<63 + 1e6, 1<<64 - 1} {
 		if !tried[v] {
 			t.Errorf("%d is not among the %d values that were tried", v, len(tried))
 		}
