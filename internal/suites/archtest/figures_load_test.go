@@ -23,7 +23,23 @@ func latencies(runs []run, percentile string) (values rounds) {
 }
 
 func (r *recording) latency(selector string) string {
-	return latencies(r.find(selector), "p50").spread()
+	runs := r.find(selector)
+	if len(runs) == 0 {
+		return "not measured"
+	}
+	return latencies(runs, "p50").spread()
+}
+
+// hosts returns the number of hosts of the runs. It must be the same in all, or their comparison would be unfair.
+func (r *recording) hosts(selector string) (string, error) {
+	low, _, high := r.column("hosts", 1)(selector).summary()
+	switch {
+	case low == 0:
+		return unknown, nil
+	case low != high:
+		return "", fmt.Errorf("the runs of %q have from %g to %g hosts: record them with one number", selector, low, high)
+	}
+	return fmt.Sprint(low), nil
 }
 
 // loadPoint has the median latencies in µs at a load, which is in messages/s of all senders.

@@ -37,6 +37,7 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"spread":      rounds.spread,
 		"highest":     rounds.highest,
 		"seconds":     r.seconds,
+		"hosts":       r.hosts,
 		"latency":     r.latency,
 		"loadChart":   r.loadChart,
 		"simulated":   simulated,
@@ -118,6 +119,7 @@ func readRecording(t *testing.T) *recording {
 			for i, column := range rows[0] {
 				run[column] = row[i]
 			}
+			run["total_rate"] = fmt.Sprintf("%.0f", run.number("rate")*run.number("senders"))
 			r.runs = append(r.runs, run)
 		}
 	}
