@@ -65,7 +65,7 @@ func newPage() webpage.Page {
 // describeFaults counts the runs that were wrong and those that failed, and gives their reasons. It returns "" if there are none.
 func describeFaults(results []Result) string {
 	verdict := func(r *Result) string {
-		if r.deliveriesDiffer() {
+		if r.verdict() == runWrong {
 			return "were wrong"
 		}
 		return "failed"

@@ -24,15 +24,20 @@ func (b *bench) run(ctx context.Context, where *site, s *Scenario) (r Result) {
 		r = newResult(s, b.env)
 		err := b.try(ctx, where, s, &r)
 		reason := reasonToRepeat(&r, err)
-		if reason != "" && len(repeated)+1 < tries && ctx.Err() == nil {
-			repeated = append(repeated, reason)
-			continue
-		}
 		if err != nil {
 			r.Error = err.Error()
 		}
 		if errors.As(err, new(deliveryError)) {
 			r.OrderFault = r.Error
+		}
+		if r.verdict() != runRight {
+			if p := b.findPartition(ctx, where, s.IP); p != nil {
+				r.addPartition(p)
+			}
+		}
+		if reason != "" && r.partitioned == nil && len(repeated)+1 < tries && ctx.Err() == nil {
+			repeated = append(repeated, reason)
+			continue
 		}
 		if r.Repeated = repeated; repeated != nil {
 			r.Tries = len(repeated) + 1

@@ -194,3 +194,33 @@ func TestBenchTestsTheNetworkFirst(t *testing.T) {
 		})
 	}
 }
+
+func TestBenchNamesASmallerMTUAndMeasuresStampede(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	l, names, arg := networkLab(t)
+	testenv.Output(t, l.Hosts[2].Command(t.Context(), "ip", "link", "set", lab.Interface, "mtu", "1300"))
+	arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path, "--rate", "100", "--size", "1350", "--engine", "raw,stampede")
+	o := run(t, brief(arg...)...)
+	said := strings.Join(strings.Fields(o.stderr), " ")
+	for _, want := range []string{"Warning: the MTU of " + names[2] + " is 1300", "--mtu 1300", "failed", "Checked in the one run of Stampede"} {
+		if o.status != failed || !strings.Contains(said, want) || strings.Contains(said, "WRONG") {
+			t.Errorf("want %q; status %d: %s", want, o.status, said)
+		}
+	}
+}
+
+func TestBenchStopsWhenAHostLosesItsNetwork(t *testing.T) {
+	testenv.Long(t) // Bench waits a minute for the missing messages.
+	t.Parallel()
+	l, names, arg := networkLab(t)
+	arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path, "--rate", "100", "--duration", "5s", "--repeat", "100")
+	w := watch(t, program(t, brief(arg...)...))
+	w.await(t, "/5.0 s")
+	testenv.Must(t, l.Hosts[0].Down(t.Context()))
+	said, err := w.end()
+	said = strings.Join(strings.Fields(said), " ")
+	if err == nil || strings.Contains(said, "WRONG") || !strings.Contains(said, "of 100 runs: the network has split into ("+names[0]+")") {
+		t.Errorf("%v: %s", err, said)
+	}
+}

@@ -17,6 +17,8 @@ func (j *judge) noLink() {
 	}
 }
 
+const useOneMTU = "give all hosts the same MTU"
+
 // mtu looks for hosts whose MTU is not that of most, and reports whether datagrams are lost for it.
 func (j *judge) mtu() (found bool) {
 	with := map[int][]int{} // hosts, by the length of their datagrams
@@ -37,7 +39,7 @@ func (j *judge) mtu() (found bool) {
 		hosts := with[length]
 		text := fmt.Sprintf("the MTU of %s is %d, and that of %d other hosts %d", list(j.names(hosts)), j.Hosts[hosts[0]].MTU, len(with[usual]), j.Hosts[with[usual][0]].MTU)
 		if found {
-			j.add("length", hosts, text+", so long datagrams are lost", "give all hosts the same MTU")
+			j.add("length", hosts, text+", so long datagrams are lost", useOneMTU)
 		} else {
 			j.note("length", hosts, "%s", text)
 		}
