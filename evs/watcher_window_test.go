@@ -24,6 +24,36 @@ func (p smallBuffer) Info() sock.Info {
 	return info
 }
 
+// jumboPort is a port with an MTU of 9000, and a receive buffer of 2.5 MB as Linux charges it.
+type jumboPort struct{ *hub.Port }
+
+func (p jumboPort) Info() sock.Info {
+	info := p.Port.Info()
+	info.DatagramBytes = 8972
+	info.ReceiveBufferBytes = 2_500_000
+	info.Charge = sock.Charge{Small: 832, Datagram: 16640}
+	return info
+}
+
+func TestOneJumboHostLeavesTheWindowWhole(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		const window = 1 << 20
+		cs, network := configs(t, 2, unicast), new(hub.Hub)
+		cs[0].Network = network.Open(cs[0].Bind, nil)
+		cs[1].Network = jumboPort{network.Open(cs[1].Bind, nil)}
+		for i := range cs {
+			cs[i].Limits.WindowBytes = window
+			cs[i].Protocol.CongestionControl = evs.SwitchOff
+		}
+		p := open(t, cs)[0]
+		time.Sleep(time.Second)
+		if s := p.Stats(); s.Present != 2 || s.WindowBytes < window-1500 || s.WindowBytes > window {
+			t.Errorf("%d members have a window of %d bytes, want 2 with %d", s.Present, s.WindowBytes, window)
+		}
+	})
+}
+
 func TestSmallReceiveBufferIsLoggedOnceIfItHoldsASenderBack(t *testing.T) {
 	hasOwnNetwork(t)
 	for name, c := range map[string]struct {

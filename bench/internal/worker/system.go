@@ -12,6 +12,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/kernel/rcvbuf"
 	"stampede/internal/protocol/core"
 	"stampede/sock"
 )
@@ -134,8 +135,8 @@ func (p *processor) state() *State {
 		ReceiveCalls: n["sock_receive_calls"], ReceivedPackets: n["sock_received_packets"],
 		ReceivedDatagrams: n["sock_received_datagrams"], Overruns: n["sock_overruns"],
 	})
-	buffered := info.ReceiveBufferBytes / max(info.Charge.Datagram, info.DatagramBytes)
-	s.SmallBuffer = buffered < core.DefaultWindow(p.a.Plan.Hosts)/info.DatagramBytes
+	buffer := rcvbuf.Buffer{Bytes: info.ReceiveBufferBytes, DatagramBytes: info.DatagramBytes, Charge: info.Charge.Datagram}
+	s.SmallBuffer = !buffer.Holds(core.DefaultWindow(p.a.Plan.Hosts))
 	s.WindowWait = time.Duration(n["flow_waited_window"] + n["flow_waited_overload"])
 	s.SentData = n["order_sent_data"]
 	s.Retransmits, s.Refused = n["order_retransmits"], refused

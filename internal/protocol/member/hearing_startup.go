@@ -84,4 +84,5 @@ func (h *hearing) start(now int64) { h.startedAt = now }
 // noteConfiguration notes that this processor has installed a configuration with so many members.
 func (h *hearing) noteConfiguration(members int) {
 	h.begun = h.begun || h.cfg.StartTogether || members > 1
+	h.proposedBytes = 0
 }
