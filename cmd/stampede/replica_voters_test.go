@@ -50,6 +50,11 @@ func TestOneMoreFailure(t *testing.T) {
 			}
 			return all
 		}, "revision 1: sessions follow the rules of Stampede 0.4.0"},
+		{"the fastest state machine hangs", func(all []replica.Status) []replica.Status {
+			all[0].Applied = 9
+			all[0].Problem = "has finished no command for a second"
+			return all
+		}, "state    ready"},
 		{"a dispute", func(all []replica.Status) []replica.Status { all[0].DiffersFrom = ids[1:2]; return all }, "differs from 2\n"},
 		{"a long log", func(all []replica.Status) []replica.Status { all[0].Applied = 1234567; return all }, " 1234567 "},
 		{"one is missing", func(all []replica.Status) []replica.Status { return all[:2] }, "one more failure stops the service\n"},

@@ -22,6 +22,9 @@ func (a *alarm) ringBy(deadline int64) {
 	}
 }
 
+// idle reports whether the alarm waits for a call of ringBy.
+func (a *alarm) idle() bool { return a.due == never }
+
 // noteRung must be called by the function that the alarm calls, before it asks for the next deadline.
 func (a *alarm) noteRung() { a.due = never }
 

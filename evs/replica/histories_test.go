@@ -123,6 +123,43 @@ func TestServiceInMemoryBeginsAgainWhenAllReplicasHaveRestarted(t *testing.T) {
 	})
 }
 
+func TestFoundersNameTheReplicaWithOldDataAndBeginSoonAfterItEnds(t *testing.T) {
+	for name, oldVoters := range map[string][]evs.ProcessorID{"non-voter": {1, 2, 3}, "voter without a majority": {4, 77}} {
+		t.Run(name, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				rs := map[evs.ProcessorID]*replica.Replica{}
+				o := replica.Options{Voters: []evs.ProcessorID{1, 2, 3}}
+				for _, id := range []evs.ProcessorID{1, 2, 3, 4, 77} {
+					rs[id] = openAt(t, c, id, o)
+					defer func() { rs[id].Close() }()
+				}
+				countA(t, rs[4], "1")
+				countA(t, rs[77], "2")
+				testenv.Must(t, rs[77].SetVoters(t.Context(), oldVoters...))
+				for id := range evs.ProcessorID(4) {
+					rs[id+1].Close()
+				}
+				c.Crash(4)
+				for _, id := range o.Voters {
+					rs[id] = openAt(t, c, id, o)
+				}
+				time.Sleep(35 * time.Second) // an ordinary wait between attempts would have grown to 32 s
+				for _, id := range []evs.ProcessorID{1, 77} {
+					if p := rs[id].Status().Problem; !strings.Contains(p, "processor 77") || !strings.Contains(p, "stop the replica") {
+						t.Errorf("replica %d has the problem %q", id, p)
+					}
+				}
+				rs[77].Close() // its processor stays in the configuration
+				ended := time.Now()
+				countA(t, rs[1], "1")
+				if took := time.Since(ended); took > 6*time.Second {
+					t.Errorf("the service begins after %v of simulated time", took)
+				}
+			})
+		})
+	}
+}
+
 var servicesFlag = flag.Int("services", 20, "how many services TestFoundingsDoNotMultiplyTheWait founds")
 
 // Processors 1 and 2 found services one after the other, while 3 runs no replica. The time is simulated.
