@@ -168,9 +168,10 @@ func (e *epoch) onPiece(from uint32, m piece) {
 	if m.after.index > e.reached() {
 		return
 	}
+	e.fetched = slices.Grow(e.fetched, len(m.entries))
 	for i, entry := range m.entries {
 		if m.after.index+uint64(i) == e.reached() {
-			entry.Body = bytes.Clone(entry.Body)
+			entry.Body = e.bodies.Clone(entry.Body, LogBlock)
 			e.fetched = append(e.fetched, entry)
 		}
 	}
