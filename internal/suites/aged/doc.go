@@ -1,0 +1,6 @@
+// Package aged tests what operations cost on a replicated service that has run for months. Such a service has a long log
+// of short entries, full tables, and many starts behind it. The tests count system calls, allocated bytes and descriptors.
+// The benchmarks time a start, a catch-up and a restore with a million entries, and commands during a catch-up:
+//
+//	go test ./internal/suites/aged -run - -bench . -benchtime 1x
+package aged
