@@ -195,7 +195,7 @@ func TestBenchTestsTheNetworkFirst(t *testing.T) {
 	}
 }
 
-func TestBenchNamesASmallerMTUAndMeasuresStampede(t *testing.T) {
+func TestBenchNamesASmallerMTUAndMakesAllRuns(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
 	l, names, arg := networkLab(t)
@@ -203,10 +203,9 @@ func TestBenchNamesASmallerMTUAndMeasuresStampede(t *testing.T) {
 	arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path, "--rate", "100", "--size", "1350", "--engine", "raw,stampede")
 	o := run(t, brief(arg...)...)
 	said := strings.Join(strings.Fields(o.stderr), " ")
-	for _, want := range []string{"Warning: the MTU of " + names[2] + " is 1300", "--mtu 1300", "failed", "Checked in the one run of Stampede"} {
-		if o.status != failed || !strings.Contains(said, want) || strings.Contains(said, "WRONG") {
-			t.Errorf("want %q; status %d: %s", want, o.status, said)
-		}
+	wantParts(t, said, "Warning: the MTU of "+names[2]+" is 1300", "--mtu 1300", "Checked in the one run of Stampede")
+	if o.status != 0 {
+		t.Errorf("status %d: %s", o.status, said)
 	}
 }
 
