@@ -26,17 +26,27 @@ func TestPortBackupWaitsOnlyForAReplicaThatAnswers(t *testing.T) {
 		}
 	}
 	backup := port.AppendData(port.AppendData(nil, []byte("data")), nil)
+	// closeAfter plays a replica of 0.9.0 whose client has paused: it closes the connection without a reason.
+	closeAfter := func(bytes int) func(net.Conn) {
+		return func(c net.Conn) {
+			answerAfter(0, backup[:bytes])(c)
+			c.Close()
+		}
+	}
+	firstFrame := len(port.AppendData(nil, []byte("data")))
 	failure := (&port.Error{Code: port.Unavailable, Text: "the disk hangs"}).Append(nil)
 	for name, c := range map[string]struct {
 		serve func(net.Conn)
 		says  string
 	}{
-		"slow":              {serve: answerAfter(9*time.Minute, backup), says: "<nil>"},
-		"wrong address":     {says: "within 10s"},
-		"silent":            {serve: func(net.Conn) {}, says: "within 10s"},
-		"silent later":      {serve: answerAfter(time.Minute, nil), says: "within 1m5s"},
-		"only heartbeats":   {serve: answerAfter(time.Hour, backup), says: "within 10m0s"},
-		"reports a failure": {serve: answerAfter(time.Minute, failure), says: "the disk hangs"},
+		"slow":               {serve: answerAfter(9*time.Minute, backup), says: "<nil>"},
+		"wrong address":      {says: "within 10s"},
+		"silent":             {serve: func(net.Conn) {}, says: "within 10s"},
+		"silent later":       {serve: answerAfter(time.Minute, nil), says: "within 1m5s"},
+		"only heartbeats":    {serve: answerAfter(time.Hour, backup), says: "within 10m0s"},
+		"ends after a frame": {serve: closeAfter(firstFrame), says: "the output has paused"},
+		"ends in a frame":    {serve: closeAfter(firstFrame + 1), says: "the output has paused"},
+		"reports a failure":  {serve: answerAfter(time.Minute, failure), says: "the disk hangs"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			dial := func(context.Context, string, string) (net.Conn, error) {
