@@ -6,8 +6,11 @@ import (
 	"stampede/internal/evshook"
 )
 
-// These hooks let a replica that stops wait for a client of its program's admin socket.
+// These hooks serve admin sockets. The last two let a stopping replica wait for a client of its program's socket.
 func init() {
+	evshook.ReserveRouter = func(processor, router any) (release func(), err error) {
+		return processor.(*Processor).fanout.reserveRouter(router.(Router))
+	}
 	evshook.HasClientIn = func(handle any, group [32]byte) bool {
 		h, embedded := handle.(*Handle).backend.(*local)
 		return embedded && slices.ContainsFunc(h.fanout.list(), func(other *local) bool {

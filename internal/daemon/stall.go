@@ -8,7 +8,7 @@ import (
 // A daemon whose processor is stalled (evs.Processor.Stalled) tells nobody who is a member or whether there is a
 // quorum: the other hosts may have gone on without it, and programs such as sbd take an answer as a sign of life.
 
-var errStalled = errors.New("the members are unknown: this daemon has stood still for longer than the failure timeout")
+var errStalled = errors.New("the members are unknown: this processor has stood still for longer than the failure timeout")
 
 // stallTimeout is how long a query waits for the end of a stall. Most stalls are short ones of a busy host.
 const stallTimeout = 2 * time.Second
