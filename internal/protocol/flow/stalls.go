@@ -1,8 +1,11 @@
 package flow
 
+import "cmp"
+
 // stalls estimates for how long the Acks of the slowest member tend to stay away, because its host pauses or its path has
 // jitter. The window must hold the data of that time, or the links go idle. BBR allows for Ack aggregation similarly.
 type stalls struct {
+	maxGap   int64 // most ns that one gap counts for; 0 = no limit
 	stable   uint64
 	stableAt int64 // time at which stable last moved; 0 = no sender was waiting
 
@@ -22,7 +25,7 @@ func (s *stalls) note(now int64, stable uint64, sendersWait bool) {
 		return
 	}
 	if s.stableAt != 0 {
-		gap := float64(now - s.stableAt)
+		gap := float64(min(now-s.stableAt, cmp.Or(s.maxGap, never)))
 		idle := min(max(gap-s.usual, 0), maxStallStep)
 		s.usual = max(s.usual+(idle-toleratedIdle*gap)/4, 0)
 	}
