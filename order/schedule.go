@@ -38,7 +38,7 @@ const (
 	mayBeLate             // Its grace period lasts, because it may only have been reordered.
 	awaitsAnswer          // It was requested, and the answer may be on its way.
 	beyondWindow          // Older datagrams must arrive first.
-	awaitsProbe           // No answer has come in a recovery, and no Ack shows whether they are lost or slow.
+	awaitsProbe           // The first answers of a recovery may be slow and not lost, so only the oldest requests are repeated.
 )
 
 const (
@@ -68,7 +68,8 @@ func (s *schedule) resize(now int64, c *conditions, tries int32) {
 	s.arrivals = 0
 	s.resizedAt = now
 
-	// On a slow link, even the initial window makes a long queue or is dropped.
+	// On a slow link, even the initial window makes a long queue or is dropped. So it shrinks as answers get slower,
+	// and each repeated request divides the large window of a long path by four.
 	initial := initialRequests * prompt / actual
 	forDistance := (least / initialSpacing * promptQueue / (actual - least)) >> (2 * max(tries-1, 0))
 	growth := max(int(max(initial, forDistance))/c.streams, minRequests)
@@ -124,8 +125,11 @@ func (s *schedule) noteFirstGap() {
 	s.behind = false
 }
 
-// noteHeldBack notes that a datagram was not requested because older ones must arrive first.
-func (s *schedule) noteHeldBack() { s.behind = true }
+// noteHeldBack notes that a datagram was not requested because so many older ones must arrive first.
+func (s *schedule) noteHeldBack(older int) {
+	s.behind = true
+	s.window = int32(older) // hasRoom must not wait for more answers than were requested.
+}
 
 // noteArrival notes a new datagram.
 func (s *schedule) noteArrival() { s.arrivals++ }

@@ -90,6 +90,7 @@ const rows = `
 	soleflood/neighbors1000/none/all/12/rack0.1/last/link10000/port4000/warm20/20ms
 	neighbors1000/firstflood/soleflood/none/all/5/rack0.1/last/link10000/port4000/warm1/20ms
 	soleflood/neighbors1000/jitter0.2/follower/5/rack0.1/link10000/port4000/warm20/20ms
+	soleflood/neighbors1000/jitter0.4/all/12/rack0.1/link10000/port4000/warm1/adapt0.15/20ms/long
 	soleflood/neighbors1000/none/all/16/jumbo/rack0.1/link10000/port4000/warm20/20ms
 
 	steady2000/outage100/follower/16/rack0.04/port128/warm20/220ms
