@@ -51,6 +51,9 @@ const (
 	// initialSpacing enlarges the initial window on a long path, where each doubling costs a round trip. It allows a
 	// datagram for so many ns of the round trip, which is about 500 Mbit/s.
 	initialSpacing = 24_000
+	// maxAnswerMargin is the longest time, in ns, that an answer may be overdue. Behind a deep queue, waiting for twice the
+	// answer time would let a member lag by the whole history.
+	maxAnswerMargin = 16_000_000
 	// maxRefill is the most arrivals for which the next round of requests waits.
 	maxRefill = 32
 )
@@ -62,8 +65,8 @@ func (s *schedule) resize(now int64, c *conditions, tries int32) {
 	actual := max(prompt, c.smoothed, s.answerTime)
 
 	// The window covers the arrivals of this span. Random loss keeps a request open for about one more promptQueue.
-	// Behind a queue that TCP fills, the last term leaves retransmissions a quarter of the stream's rate.
-	span := prompt + promptQueue + c.smoothed/4
+	// Behind a queue that TCP fills, the last term leaves retransmissions half of the stream's arrivals.
+	span := prompt + promptQueue + c.smoothed/2
 	s.recent = (s.recent + float32(s.arrivals)) * float32(span) / float32(span+max(now-s.resizedAt, 0))
 	s.arrivals = 0
 	s.resizedAt = now
@@ -110,7 +113,8 @@ func (s *schedule) dueAt(c *conditions, sl *slot) int64 {
 
 	// Many answers wait behind each other, so they take longer than Acks. A few scattered ones do not.
 	if c.recovering || s.behind {
-		timeout = max(timeout, 2*min(s.answerTime, max(longest, c.smoothed)))
+		expected := min(s.answerTime, max(longest, c.smoothed))
+		timeout = max(timeout, expected+min(expected, maxAnswerMargin))
 	}
 	return sl.requestAt + max(timeout, c.minTimeout)
 }

@@ -57,6 +57,16 @@ func TestWindowFollowsTheRateOfArrivals(t *testing.T) {
 	}
 }
 
+func TestWindowCoversHalfOfAStandingQueue(t *testing.T) {
+	c := inRack()
+	c.smoothed = 100 * ms
+	s := schedule{arrivals: 10_000}
+	s.resize(10_000*ms, c, 0)
+	if s.window < 50 || s.window > 60 {
+		t.Errorf("a window of %d, with 100 arrivals in a round trip", s.window)
+	}
+}
+
 func TestNextRequestWaitsForSeveralArrivals(t *testing.T) {
 	for window, want := range map[int32]uint32{2: 0, 40: 10, 1000: 32} {
 		s := schedule{window: window}
@@ -87,6 +97,7 @@ func TestDecisionNamesItsReason(t *testing.T) {
 		{name: "a scattered loss", schedule: schedule{answerTime: 5 * ms}, tries: 1, age: ms, want: requestNow},
 		{name: "answers queue", schedule: schedule{answerTime: 5 * ms, behind: true}, tries: 1, age: 9 * ms, want: awaitsAnswer},
 		{name: "a queued answer is overdue", schedule: schedule{answerTime: 5 * ms, behind: true}, tries: 1, age: 10 * ms, want: requestNow},
+		{name: "a deep queue", schedule: schedule{answerTime: 60 * ms, behind: true}, tries: 1, age: 76 * ms, want: requestNow},
 		{name: "answers queue in recovery", schedule: schedule{answerTime: 5 * ms}, recovering: true, tries: 1, age: 9 * ms, want: awaitsAnswer},
 		{name: "backoff without answers", randomLoss: true, tries: 6, age: 31 * ms, want: awaitsAnswer},
 		{name: "backoff under congestion", schedule: schedule{answeredAt: now}, tries: 6, age: 31 * ms, want: awaitsAnswer},
