@@ -39,7 +39,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 			Lone: link <= 1e9, Acquainted: true, Warmup: 100 * ms, Measure: 60 * ms,
 		}
 	}
-	longer := func(r Run) Run { // the senders fall into patterns that last for a second, with medians from 3 to 6 ms
+	longer := func(r Run) Run { // the senders fall into patterns that last for a second, and whose medians differ by 3 ms
 		r.Measure *= 6
 		return r
 	}
@@ -62,7 +62,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 		{"unicast to five", slow(6, 1, 128, Conditions{Unicast: true}), 0.85, 0, 15 * ms},
 		{"policer", slow(3, 1, 128, Conditions{Unicast: true, Policer: 100e6}), 0.8, 0.05, ms},
 		{"long path", slow(3, 1, 500, Conditions{Delay: 10 * ms}), 0.86, 0, 50 * ms},
-		{"reordering", slow(3, 1, 500, Conditions{Unicast: true, Delay: 2 * ms, Reorder: 2 * ms}), 0.78, 0, 15 * ms},
+		{"reordering", longer(slow(3, 1, 500, Conditions{Unicast: true, Delay: 2 * ms, Reorder: 2 * ms})), 0.78, 0, 15 * ms},
 		{"10 Mbit/s", slower(slow(5, 4, 128, Conditions{}), 10), 0.78, 0, 70 * ms},
 		{"8 hosts at 20 Mbit/s", slower(slow(8, 7, 128, Conditions{}), 5), 0.78, 0.01, 50 * ms},
 		{"1 Gbit/s", fast(5, 1e9, 128), 0.82, 0.01, 2 * ms},
@@ -99,6 +99,7 @@ func TestShallowPortsKeepMostOfTheThroughput(t *testing.T) {
 	run := Run{Hosts: 8, Size: 1350, Link: 10e9, Acquainted: true, Seed: 1}
 	endless := do(t, run, RecordedCosts())
 	run.Port = 128 << 10
+	run.Measure = 300 * ms // Within 100 ms, chance moves the fairness between 0.7 and 0.9.
 	r := do(t, run, RecordedCosts())
 	t.Logf("%.0f of %.0f MB/s, dropped %.3f, fairness %.2f", r.Megabytes, endless.Megabytes, r.Dropped, r.Fairness)
 	if r.Megabytes < 0.8*endless.Megabytes || r.Dropped > 0.01 || r.Fairness < 0.7 {
