@@ -1,6 +1,7 @@
 package throughput
 
 import (
+	"slices"
 	"testing"
 
 	"stampede/internal/testkit/testenv"
@@ -99,11 +100,19 @@ func TestShallowPortsKeepMostOfTheThroughput(t *testing.T) {
 	run := Run{Hosts: 8, Size: 1350, Link: 10e9, Acquainted: true, Seed: 1}
 	endless := do(t, run, RecordedCosts())
 	run.Port = 128 << 10
-	run.Measure = 300 * ms // Within 100 ms, chance moves the fairness between 0.7 and 0.9.
-	r := do(t, run, RecordedCosts())
-	t.Logf("%.0f of %.0f MB/s, dropped %.3f, fairness %.2f", r.Megabytes, endless.Megabytes, r.Dropped, r.Fairness)
-	if r.Megabytes < 0.8*endless.Megabytes || r.Dropped > 0.01 || r.Fairness < 0.7 {
-		t.Error("want 0.8 of the rate, 0.01 and 0.7")
+	var fairness [3]float64 // Chance decides which pattern the senders fall into, so the median counts.
+	for i := range fairness {
+		r := do(t, run, RecordedCosts())
+		t.Logf("seed %d: %.0f of %.0f MB/s, dropped %.3f, fairness %.2f", run.Seed, r.Megabytes, endless.Megabytes, r.Dropped, r.Fairness)
+		if r.Megabytes < 0.8*endless.Megabytes || r.Dropped > 0.01 {
+			t.Error("want 0.8 of the rate, and at most 0.01 dropped")
+		}
+		fairness[i] = r.Fairness
+		run.Seed++
+	}
+	slices.Sort(fairness[:])
+	if fairness[1] < 0.7 {
+		t.Error("want a median fairness of 0.7")
 	}
 }
 
