@@ -47,6 +47,7 @@ func TestRecordMayHaveMorePartsThanOneSystemCallTakes(t *testing.T) {
 }
 
 func TestOnlyShortRecordsAreWrittenOverZeros(t *testing.T) {
+	testenv.NotShort(t)
 	d := newCrashDisk()
 	j, _, err := open(t.Context(), d, "dir", "service")
 	if err != nil {
