@@ -3,6 +3,7 @@ package order
 import (
 	"testing"
 
+	"stampede/batch"
 	"stampede/internal/testkit/testenv"
 	"stampede/wire"
 )
@@ -168,5 +169,16 @@ func TestLossIsNoProperty(t *testing.T) {
 				t.Errorf("seed %d, loss %v, outage of %d µs: %+v", seed, w.fault.loss, (end-begin)/1000, a)
 			}
 		}
+	}
+}
+
+func TestFewDatagramsAreRequestedInPiecesAtOnce(t *testing.T) {
+	r := newRequests(newWalk(3))
+	r.members[2].path.tries = wholeTries
+	r.streams[2].init(2, 64)
+	r.noteExisting(0, &r.streams[2], 64)
+	r.requestMissing(r.next, new(batch.SendBatch))
+	if r.counters.Requested != piecesAtOnce {
+		t.Errorf("%d datagrams are requested, want %d", r.counters.Requested, piecesAtOnce)
 	}
 }
