@@ -78,7 +78,7 @@ func TestStalledBackupsOfManyFilesSurviveTwoSnapshots(t *testing.T) {
 
 			for range 2 {
 				s.compact(r)
-				time.Sleep(time.Second) // in which removed files are freed
+				time.Sleep(time.Second) // The replica frees removed files meanwhile.
 			}
 			if _, err := os.Stat(oldFile); err == nil {
 				t.Fatal("the snapshots have not removed the log")
