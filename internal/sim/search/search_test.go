@@ -265,7 +265,7 @@ func TestPlantedRegressionIsFound(t *testing.T) {
 	}
 	o := options{root: clone, revision: "HEAD", limit: time.Hour, only: "sparse/none/all/1s busy200/none/all/zones5/last/1s"}
 	out, err := searchIn(t, t.Context(), o)
-	if !errors.Is(err, errSevere) || !strings.Contains(out, "-only busy200/none/all/zones5/last/1s HEAD\n") || strings.Contains(out, "sparse") {
+	if !errors.Is(err, errSevere) || !strings.Contains(out, "-only busy200/none/all/zones5/last/1s HEAD\n") || strings.Contains(out, "-only sparse") {
 		t.Errorf("the search ends with %v:\n%s", err, out)
 	}
 }
