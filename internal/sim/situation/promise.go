@@ -88,7 +88,7 @@ func (s *Situation) longestLag(run sim.Speed) (lag time.Duration) {
 }
 
 // bufferedSeconds returns the lag that the default history covers for a sender of so many bytes a second. This is the
-// formula for sizing the history in docs/promises.md.
+// formula for sizing the history in docs/tuning.md.
 func bufferedSeconds(hosts int, byteRate float64) float64 {
 	return float64(defaultHistory(hosts)) / (3 * float64(hosts) * byteRate)
 }
