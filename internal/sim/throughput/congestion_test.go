@@ -56,7 +56,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 	}{
 		{"one sender", slow(3, 1, 128, Conditions{}), 0.85, 0, 5 * ms},
 		{"incast, deep ports", longer(slow(5, 4, 2000, Conditions{})), 0.85, 0, 5 * ms},
-		{"incast, shallow ports", slow(5, 4, 128, Conditions{}), 0.85, 0, 5 * ms},
+		{"incast, shallow ports", longer(slow(5, 4, 128, Conditions{})), 0.85, 0, 5 * ms},
 		{"incast, tiny ports", slow(5, 4, 32, Conditions{}), 0.83, 0.01, 5 * ms},
 		{"10 hosts", slow(10, 9, 128, Conditions{}), 0.8, 0.01, 15 * ms},
 		{"slow port", slow(3, 1, 128, Conditions{SlowPort: 100e6}), 0.85, 0, 5 * ms},
