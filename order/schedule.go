@@ -28,6 +28,7 @@ type conditions struct {
 	streams         int  // number of streams that have a gap
 	recovering      bool // whether the configuration has ended, so that no data and no Acks are sent
 	randomLoss      bool // whether losses are probably not caused by a full queue
+	inPieces        bool // whether answers come in pieces, which make them long and must all arrive
 }
 
 // A decision says that a missing datagram is to be requested now, or why not.
@@ -104,10 +105,11 @@ func (s *schedule) dueAt(c *conditions, sl *slot) int64 {
 	longest := c.timing.timers.RetryMax
 
 	// While other answers arrive, a lost one is no reason to back off far.
-	switch silence := sl.requestAt - s.answeredAt; {
-	case c.recovering: // All members wait, and the answers displace no data.
+	silence := sl.requestAt - s.answeredAt
+	if c.recovering || s.behind && !c.inPieces { // The others wait, or soon will, and the window limits the answers.
 		timeout = min(timeout, max(c.timing.retryAfter(0), silence))
-	case c.randomLoss && silence < longest: // Otherwise a lossy member would lag by more than the history.
+	}
+	if !c.recovering && !c.inPieces && c.randomLoss && silence < longest { // Or a lossy member would lag by the whole history.
 		timeout = min(timeout, c.timing.retryAfter(2))
 	}
 

@@ -103,6 +103,8 @@ func TestDecisionNamesItsReason(t *testing.T) {
 		{name: "backoff under congestion", schedule: schedule{answeredAt: now}, tries: 6, age: 31 * ms, want: awaitsAnswer},
 		{name: "random loss", schedule: schedule{answeredAt: now}, randomLoss: true, tries: 6, age: 4 * ms, want: requestNow},
 		{name: "an answer ends the backoff of a recovery", schedule: schedule{answeredAt: now}, recovering: true, tries: 6, age: ms, want: requestNow},
+		{name: "also that of a member that is behind", schedule: schedule{answeredAt: now, behind: true}, tries: 6, age: ms, want: requestNow},
+		{name: "which backs off without answers", schedule: schedule{behind: true}, tries: 6, age: 31 * ms, want: awaitsAnswer},
 		{name: "a recovery probes", recovering: true, tries: 1, age: ms, older: 1, want: requestNow},
 		{name: "but repeats no more", recovering: true, tries: 1, age: ms, older: 2, want: awaitsProbe},
 		{name: "normal operation repeats all", tries: 1, age: ms, older: 2, want: requestNow},
