@@ -92,6 +92,8 @@ const rows = `
 	soleflood/neighbors1000/jitter0.2/follower/5/rack0.1/link10000/port4000/warm20/20ms
 	soleflood/neighbors1000/jitter0.4/all/12/rack0.1/link10000/port4000/warm1/adapt0.15/20ms/long
 	soleflood/neighbors1000/none/all/16/jumbo/rack0.1/link10000/port4000/warm20/20ms
+	flood/neighbors340/none/all/7/rack0.19/first/link1900/port290/warm24/30ms
+	soleflood/neighbors480/none/all/7/rack0.3/first/link5700/port470/warm27/30ms
 
 	steady2000/outage100/follower/16/rack0.04/port128/warm20/220ms
 	steady2000/split100/four/16/rack0.04/port128/warm20/220ms/long
@@ -99,4 +101,5 @@ const rows = `
 	steady6000/outage100/follower/5/unicast/rack0.04/port128/warm20/220ms
 	steady40000/outage10/follower/7/rack0.04/link10000/port500/warm10/30ms
 	steady2000/outage100/follower/5/away5/port128/warm100/300ms
+	steady5400/split70/follower/12/stock/rack0.057/link1000/port200/warm36/150ms/long
 `
