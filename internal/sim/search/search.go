@@ -82,32 +82,15 @@ const otherSeedsOffset = 1000
 
 // work compares situations until none is left, or ctx ends.
 func (s *search) work(ctx context.Context) error {
-	revision, err := startSimulator(ctx, s.revisionProgram, collectEarly)
-	if err != nil {
-		return err
-	}
-	defer revision.stop()
-	tree, err := startSimulator(ctx, s.treeProgram)
-	if err != nil {
-		return err
-	}
-	defer tree.stop()
-	p := pair{revision: revision.run, tree: tree.run}
-	if s.otherSeeds {
-		p.treeOffset = otherSeedsOffset
-	}
-	judge := p.compare
-	if s.promise {
-		judge = p.measure
-	}
 	deadline, _ := ctx.Deadline()
 	for {
 		next, err := s.next()
 		if next == nil {
 			return err
 		}
-		f, err := judge(next)
+		f, err := s.examine(ctx, next)
 		if err != nil {
+			f.Situation = next
 			f.verdict = unfinished
 		}
 		s.note(f, time.Until(deadline))
@@ -115,6 +98,29 @@ func (s *search) work(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", next.Name, err)
 		}
 	}
+}
+
+// examine judges a situation. It starts new simulators, because those up to 0.9.0 grow by
+// gigabytes as they run worlds of different sizes.
+func (s *search) examine(ctx context.Context, next *situation.Situation) (finding, error) {
+	revision, err := startSimulator(ctx, s.revisionProgram, collectEarly)
+	if err != nil {
+		return finding{}, err
+	}
+	defer revision.stop()
+	tree, err := startSimulator(ctx, s.treeProgram)
+	if err != nil {
+		return finding{}, err
+	}
+	defer tree.stop()
+	p := pair{revision: revision.run, tree: tree.run}
+	if s.otherSeeds {
+		p.treeOffset = otherSeedsOffset
+	}
+	if s.promise {
+		return p.measure(next)
+	}
+	return p.compare(next)
 }
 
 // next returns the next situation, or nil.
