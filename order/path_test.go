@@ -118,6 +118,21 @@ func TestPiecesAloneAreNoEvidence(t *testing.T) {
 	}
 }
 
+// TestPiecesOnRedundantLinksNeedAShortLink covers pieces on one link that overtake the whole datagram on another.
+func TestPiecesOnRedundantLinksNeedAShortLink(t *testing.T) {
+	for _, short := range []bool{false, true} {
+		w := newWorld(t, 1, shape{datagram: 1472})
+		m := &w.nodes[2].s.members[0]
+		m.linked = true
+		m.linkShort = short
+		m.path = path{evidence: enoughInPieces, longest: 508}
+		w.chat(5)
+		if a := w.nodes[2].alarms(); (len(a) > 0) != short {
+			t.Errorf("short link %v: reported %+v", short, a)
+		}
+	}
+}
+
 // TestLostTrains loses each train and its first repair. That counts only if it is always on the way
 // to the same member, unlike random loss in a large configuration, and if single datagrams arrive.
 func TestLostTrains(t *testing.T) {
