@@ -82,7 +82,7 @@ func (s *schedule) resize(now int64, c *conditions, tries int32) {
 
 // decide judges a missing datagram, before which so many older ones are missing.
 func (s *schedule) decide(now int64, c *conditions, sl *slot, older int) decision {
-	due := s.dueAt(c, sl) <= now
+	due := s.dueAt(c, sl, older) <= now
 	switch {
 	case older >= int(s.window):
 		return beyondWindow
@@ -97,7 +97,7 @@ func (s *schedule) decide(now int64, c *conditions, sl *slot, older int) decisio
 }
 
 // dueAt returns when the grace period of a missing datagram ends, or its last request times out.
-func (s *schedule) dueAt(c *conditions, sl *slot) int64 {
+func (s *schedule) dueAt(c *conditions, sl *slot, older int) int64 {
 	if sl.tries == 0 {
 		return sl.requestAt
 	}
@@ -106,7 +106,8 @@ func (s *schedule) dueAt(c *conditions, sl *slot) int64 {
 
 	// While other answers arrive, a lost one is no reason to back off far.
 	silence := sl.requestAt - s.answeredAt
-	if c.recovering || s.behind && !c.inPieces { // The others wait, or soon will, and the window limits the answers.
+	pinsHistory := s.behind && older < minRequests && !c.inPieces
+	if c.recovering || pinsHistory { // The other members wait, or soon will.
 		timeout = min(timeout, max(c.timing.retryAfter(0), silence))
 	}
 	if !c.recovering && !c.inPieces && c.randomLoss && silence < longest { // Or a lossy member would lag by the whole history.
