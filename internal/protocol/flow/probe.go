@@ -194,6 +194,7 @@ func (p *prober) noteLosses(i int, l Losses) {
 		p.controller.noteLoss(i, int(lost), int(gaps))
 		if lost > 0 {
 			p.stalls.usual = 0 // Acks also wait for repairs, and a larger window would cause more of them
+			p.window.capacity.noteLoss()
 		}
 	}
 	m.losses, m.recent = l, true
