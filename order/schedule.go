@@ -28,7 +28,7 @@ type conditions struct {
 	streams         int  // number of streams that have a gap
 	recovering      bool // whether the configuration has ended, so that no data and no Acks are sent
 	randomLoss      bool // whether losses are probably not caused by a full queue
-	inPieces        bool // whether answers come in pieces, which make them long and must all arrive
+	inPieces        bool // whether retransmissions are split for a small MTU, which doubles their bytes
 }
 
 // A decision says that a missing datagram is to be requested now, or why not.
@@ -96,7 +96,8 @@ func (s *schedule) decide(now int64, c *conditions, sl *slot, older int) decisio
 	return requestNow
 }
 
-// dueAt returns when the grace period of a missing datagram ends, or its last request times out.
+// dueAt returns when the grace period of a missing datagram ends, or its last request times out. older is the number
+// of missing datagrams before it.
 func (s *schedule) dueAt(c *conditions, sl *slot, older int) int64 {
 	if sl.tries == 0 {
 		return sl.requestAt
@@ -107,10 +108,12 @@ func (s *schedule) dueAt(c *conditions, sl *slot, older int) int64 {
 	// While other answers arrive, a lost one is no reason to back off far.
 	silence := sl.requestAt - s.answeredAt
 	pinsHistory := s.behind && older < minRequests && !c.inPieces
-	if c.recovering || pinsHistory { // The other members wait, or soon will.
+	if c.recovering || pinsHistory {
+		// All members wait for a recovery. A lagging member's oldest gaps keep the senders from freeing their history.
 		timeout = min(timeout, max(c.timing.retryAfter(0), silence))
 	}
-	if !c.recovering && !c.inPieces && c.randomLoss && silence < longest { // Or a lossy member would lag by the whole history.
+	if !c.recovering && !c.inPieces && c.randomLoss && silence < longest {
+		// With full backoff, a member with random loss would lag by the whole history.
 		timeout = min(timeout, c.timing.retryAfter(2))
 	}
 
