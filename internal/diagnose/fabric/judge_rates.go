@@ -86,8 +86,9 @@ func (j *judge) laggards() (all []laggard) {
 	for _, in := range []bool{true, false} {
 		rates, opposite := j.rates(in), j.rates(!in)
 		limit := j.threshold(rates)
-		for host, rate := range rates {
-			if rate == 0 || rate >= limit {
+		// A fault of a link can only lower its rate, so a host is as fast as its best link, even if that is faulty.
+		for host, rate := range newJudge(j.Result, nil).rates(in) {
+			if rates[host] == 0 || rate >= limit {
 				continue
 			}
 			l, proofs, tries := laggard{host: host, in: in, rate: rate, usual: median(rates)}, 0, 0

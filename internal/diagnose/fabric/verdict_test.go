@@ -271,3 +271,21 @@ func TestFiles(t *testing.T) {
 		t.Error(&csv)
 	}
 }
+
+// A fault of a link can only lower its rate, so that rate still shows how fast both ports are.
+func TestRateOverALossyLinkCounts(t *testing.T) {
+	r := resultOf(3, rand.New(rand.NewPCG(1, 0)), func(_ Test, from, to int) (lost, rate float64) {
+		switch {
+		case to == 2:
+			return 0.02, 1
+		case from == 1:
+			return 0, 0.3
+		}
+		return 0, 1
+	})
+	limits := DefaultLimits()
+	findings, notes := Judge(r, &limits)
+	if len(findings) != 1 || !strings.HasPrefix(findings[0].String(), "node3 loses ") || len(notes) > 0 {
+		t.Errorf("findings are %v and notes %v; want only the loss at node3", findings, notes)
+	}
+}
