@@ -76,6 +76,13 @@ func TestDrillKeepsWhatItIsToldTo(t *testing.T) {
 	}
 }
 
+func TestDrillWarnsIfNoFaultFits(t *testing.T) {
+	t.Parallel()
+	if o, _ := drillHosts(t, "--duration", "500ms"); o.status != 0 || !strings.Contains(o.stderr, "no fault is injected") {
+		t.Errorf("%+v", o)
+	}
+}
+
 func TestDrillEndsWithItsMaker(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

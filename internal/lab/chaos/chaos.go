@@ -239,6 +239,9 @@ func (c *cluster) run(ctx context.Context, r *Result) error {
 // runFaults lets the faults happen, heals, and waits until the cluster is together.
 func (c *cluster) runFaults(ctx context.Context, r *Result) error {
 	faults := Schedule(c.o)
+	if len(faults) == 0 && len(c.o.Faults) > 0 {
+		fmt.Fprintf(c.o.Out, "warning: no fault is injected, because the first one and the rests around it take longer than %v: raise --duration, or lower --rest\n", c.o.Duration)
+	}
 	zero := time.Now()
 	for _, s := range steps(faults) {
 		if err := c.wait(ctx, zero.Add(s.at)); err != nil {
