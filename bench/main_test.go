@@ -15,5 +15,5 @@ func TestMain(m *testing.M) {
 		return
 	}
 	testenv.RealPackage()
-	os.Exit(testenv.Run(m))
+	os.Exit(testenv.RunWithBallast(m))
 }

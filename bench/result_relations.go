@@ -57,16 +57,18 @@ func ofService(s *Scenario, engine string) {
 	}
 }
 
-// same reports whether two scenarios mean the same run, whatever their names.
-func same(a, b Scenario) bool {
-	a.Name = b.Name
-	a.Variant = b.Variant
-	a.VariantOf = b.VariantOf
-	return a.normal() == b.normal()
+// unnamed returns the normal form of s without its names. It is equal for scenarios that mean the same run.
+func (s Scenario) unnamed() Scenario {
+	s.Name, s.Variant, s.VariantOf = "", "", ""
+	return s.normal()
 }
 
 // relate sets the ratios.
 func relate(results []Result) {
+	scenarios := make([]Scenario, len(results))
+	for i := range results {
+		scenarios[i] = results[i].asked.unnamed()
+	}
 	for i := range results {
 		r := &results[i]
 		byLatency := r.asked.Rate > 0 || r.asked.Queries
@@ -80,7 +82,7 @@ func relate(results []Result) {
 			if other == r.asked || relation.paced && r.Rate == 0 {
 				continue
 			}
-			n := slices.IndexFunc(results, func(o Result) bool { return same(o.asked, other) })
+			n := slices.Index(scenarios, other.unnamed())
 			if n < 0 {
 				continue
 			}
@@ -115,7 +117,7 @@ func saturation(results []Result, s *Scenario) (lowest float64) {
 	}
 	for i := range results {
 		r := &results[i]
-		if r.asked.Load > 0 || r.asked.Rate > 0 || !same(flood(r.asked), flood(*s)) {
+		if r.asked.Load > 0 || r.asked.Rate > 0 || flood(r.asked).unnamed() != flood(*s).unnamed() {
 			continue
 		}
 		if v, ok := r.figure(false); ok && (lowest == 0 || v < lowest) {

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -205,13 +206,19 @@ func (s Scenario) canonical() Scenario {
 	return s
 }
 
+// defaultFlags returns the flags of the default scenario. Callers must not change them.
+var defaultFlags = sync.OnceValue(func() *pflag.FlagSet {
+	var flags pflag.FlagSet
+	new(Default()).Flags(&flags)
+	return &flags
+})
+
 // changedFlags returns the flags whose values in s differ from the defaults.
 func (s Scenario) changedFlags() (changed []*pflag.Flag) {
-	var own, defaults pflag.FlagSet
+	var own pflag.FlagSet
 	s.Flags(&own)
-	new(Default()).Flags(&defaults)
 	own.VisitAll(func(f *pflag.Flag) {
-		if f.DefValue != defaults.Lookup(f.Name).DefValue {
+		if f.DefValue != defaultFlags().Lookup(f.Name).DefValue {
 			changed = append(changed, f)
 		}
 	})
