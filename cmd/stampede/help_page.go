@@ -149,11 +149,11 @@ func completeWords(c *cobra.Command) {
 		if _, ok := c.GetFlagCompletionFunc(f.Name); ok {
 			return
 		}
-		words := acceptedWords(f)
-		if kind := flagKind(f); words == "" && kind != "number" && kind != "duration" {
-			return
-		}
 		err := c.RegisterFlagCompletionFunc(f.Name, func(_ *cobra.Command, _ []string, begin string) (all []cobra.Completion, _ cobra.ShellCompDirective) {
+			words := acceptedWords(f) // Finding them for all flags in advance would slow every start of the program.
+			if kind := flagKind(f); words == "" && kind != "number" && kind != "duration" {
+				return nil, cobra.ShellCompDirectiveDefault
+			}
 			before := begin[:strings.LastIndex(begin, ",")+1] // the earlier entries of a list
 			for word := range strings.SplitSeq(words, "|") {
 				all = append(all, before+word)
