@@ -16,7 +16,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-func TestMain(m *testing.M) { os.Exit(testenv.Run(m)) }
+func TestMain(m *testing.M) { os.Exit(testenv.RunWithBallast(m)) }
 
 var testContext = testenv.Context
 

@@ -171,8 +171,11 @@ func (f *crashFile) WriteAt(b []byte, at int64) (int, error) {
 
 // writeVector writes at most 100 bytes, so that long records take several calls.
 func (f *crashFile) writeVector(parts [][]byte, at int64) (int, error) {
-	b := slices.Concat(parts...)
-	return f.WriteAt(b[:min(len(b), 100)], at)
+	b := make([]byte, 0, 100)
+	for _, part := range parts {
+		b = append(b, part[:min(len(part), cap(b)-len(b))]...)
+	}
+	return f.WriteAt(b, at)
 }
 
 func (f *crashFile) Truncate(size int64) error {
