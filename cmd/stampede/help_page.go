@@ -93,7 +93,7 @@ var wordList = regexp.MustCompile(`[\w-]+(\|[\w-]+)+`)
 
 // acceptedWords returns the wordList in the usage of a flag, or "".
 func acceptedWords(f *pflag.Flag) string {
-	if !strings.Contains(f.Usage, "|") { // every start of the program asks this of all flags, and the expression is slow
+	if !strings.Contains(f.Usage, "|") { // most flags have no list, and the expression is slow
 		return ""
 	}
 	return wordList.FindString(f.Usage)
