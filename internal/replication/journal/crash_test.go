@@ -200,11 +200,9 @@ func (f *crashFile) Sync() error {
 	return err
 }
 
+// ReadAt returns io.EOF only if it cannot fill b. As with os.File, an empty read at the end succeeds.
 func (f *crashFile) ReadAt(b []byte, at int64) (int, error) {
-	if at >= int64(len(f.data)) {
-		return 0, io.EOF
-	}
-	n := copy(b, f.data[at:])
+	n := copy(b, f.data[min(int(at), len(f.data)):])
 	if n < len(b) {
 		return n, io.EOF
 	}

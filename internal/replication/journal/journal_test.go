@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -240,6 +241,25 @@ func TestTornEnd(t *testing.T) {
 			want.Log = append(slices.Clone(want.Log), second.Entries...)
 		}
 		mustOpen(t, dir, want).Close()
+	}
+}
+
+// If only the mark of a record has overwritten the last zeros of a file, the frame announces an empty payload at the
+// very end. That is a torn end, on a real disk and on the simulated one.
+func TestTornFrameAtTheEnd(t *testing.T) {
+	w := newWorld(t, 1)
+	torn := make([]byte, frameBytes)
+	binary.LittleEndian.PutUint64(torn, w.j.salt^uint64(w.j.offset))
+	f := w.disk.names["log-1"]
+	f.data = append(f.data[:w.j.offset], torn...)
+
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "log-1"), f.data, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	mustOpen(t, dir, w.want).Close()
+	if err := w.open(); err != nil {
+		t.Fatalf("on the simulated disk: %v", err)
 	}
 }
 
