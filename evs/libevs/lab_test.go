@@ -39,14 +39,15 @@ func wantKept(t *testing.T, out string) {
 
 // The commands in docs/libevs.md work. They run for a shorter time here.
 func TestRecipe(t *testing.T) {
-	testenv.Long(t)
-	t.Parallel()
-	testenv.NeedLab(t, "nft", "pkg-config")
-	script := between(t, "They need root.\n\n```sh\n", "```")
+	// The commands are looked up before the test may skip, so that a quick run notices if they have moved.
+	script := commandsAfter(t, "Test with faults")
 	const lasts = "--duration 30s"
 	if !strings.Contains(script, lasts) {
 		t.Fatalf("the recipe does not say %s", lasts)
 	}
+	testenv.Long(t)
+	t.Parallel()
+	testenv.NeedLab(t, "nft", "pkg-config")
 	home := t.TempDir()
 	c := exec.CommandContext(t.Context(), "sh", "-e")
 	c.Stdin = strings.NewReader(strings.Replace(script, lasts, "--duration 6s --rest 200ms --settle 3m --seed 1", 1))
@@ -65,17 +66,16 @@ func TestRecipe(t *testing.T) {
 	}
 }
 
-// between returns the part of docs/libevs.md between two texts.
-func between(t *testing.T, begin, end string) string {
+// commandsAfter returns the first block of shell commands after a heading of docs/libevs.md.
+func commandsAfter(t *testing.T, heading string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../docs/libevs.md")
-	if err != nil {
-		t.Fatal(err)
+	testenv.Must(t, err)
+	_, rest, _ := strings.Cut(string(text), "\n## "+heading+"\n")
+	_, rest, _ = strings.Cut(rest, "```sh\n")
+	commands, _, ok := strings.Cut(rest, "```")
+	if !ok {
+		t.Fatalf("docs/libevs.md has no commands after the heading %q", heading)
 	}
-	_, rest, ok := strings.Cut(string(text), begin)
-	found, _, ended := strings.Cut(rest, end)
-	if !ok || !ended {
-		t.Fatalf("the guide has nothing between %q and %q", begin, end)
-	}
-	return found
+	return commands
 }
