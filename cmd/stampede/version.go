@@ -10,7 +10,7 @@ import (
 )
 
 // lastRelease is the newest version in CHANGELOG.md. A release needs no git tag.
-const lastRelease = "0.9.0"
+const lastRelease = "0.10.0"
 
 // tag is the version of a released program: go build -ldflags "-X main.tag=v1.2.3".
 var tag string
@@ -20,7 +20,7 @@ func versionLine() string {
 }
 
 // version returns the tag that the program was built from. Without a tag, it returns
-// the last release and the commit, as in 0.9.0+0123456789ab.
+// the last release and the commit, as in 0.10.0+0123456789ab.
 func version() string {
 	info, _ := debug.ReadBuildInfo()
 	return versionOf(tag, cmp.Or(info, &debug.BuildInfo{}))

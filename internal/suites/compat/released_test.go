@@ -37,6 +37,7 @@ var versions = []struct{ name, commit string }{
 	{"0.7.0", "bf003f6250c28e46748d5215a8c6f4f7a7009ef5"},
 	{"0.8.0", "b65d4b3ecf32f307ff4d0b6dd89d429fe345aa1d"},
 	{"0.9.0", "fbe66e076bb9e9f327b3f03ff3fc3c66c6a421aa"},
+	{"0.10.0", "9eeb133582f207c51bd4e6c65a2b61cd07305f9c"},
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
