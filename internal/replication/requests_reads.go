@@ -76,6 +76,9 @@ func (r *requests) answerReads(ready []ReadReady) []ReadReady {
 	}
 	rs.asked = slices.DeleteFunc(rs.asked, func(q question) bool {
 		index := max(q.index, r.epoch.opening)
+		for _, s := range q.sets { // earlier voters have committed the entries up to here, and the new ones may lack them
+			index = max(index, s.index)
+		}
 		if r.ledger.Committed < index || !majority(q.sets, func(id uint32) bool { return slices.Contains(q.responders, id) }) {
 			return false
 		}
