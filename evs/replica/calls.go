@@ -58,7 +58,8 @@ func (r *Replica) DoAs(ctx context.Context, c ClientID, number uint64, command [
 // must not change the state or use the Replica, and should be short: this replica applies no commands meanwhile. It can run at the same time as
 // other functions that read.
 //
-// Read takes a round trip to the other voters, and writes nothing. If it returns an error, f was not called.
+// Read takes a round trip to the other voters, and writes nothing. While only a bare majority is near, it can also
+// wait for the disks. If it returns an error, f was not called.
 func (r *Replica) Read(ctx context.Context, f func()) error {
 	err := r.read(ctx, f)
 	if ended := &r.driver.callers.ended; err == nil {

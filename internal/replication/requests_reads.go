@@ -1,6 +1,9 @@
 package replication
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // reads holds the reads that wait. For them, the replica asks the voters for the last entry on their disks. Every
 // answered command is on the disks of a majority, so any majority of replies covers it. One question serves all
@@ -13,11 +16,35 @@ type reads struct {
 }
 
 type question struct {
-	number     uint64
-	sets       []voterSet // sets of voters that have been in force since the request was sent; a majority of each must reply
-	responders []uint32
-	index      uint64 // highest log index that is on disk at this replica (when it asked) or at any replica that has replied
-	ids        []uint64
+	number  uint64
+	replies []reply // the first of each replica, including this one
+	ids     []uint64
+}
+
+// reply is the last index of the epoch that a replica had on its disk at some time after the question.
+type reply struct {
+	from  uint32
+	index uint64
+}
+
+// noReply is an index that is never committed.
+const noReply = math.MaxUint64
+
+// replyOf returns the index with which a replica has replied, or noReply.
+func (q *question) replyOf(id uint32) uint64 {
+	for _, r := range q.replies {
+		if r.from == id {
+			return r.index
+		}
+	}
+	return noReply
+}
+
+// majorityIndex returns the lowest index that the replies of more than half of the voters do not exceed, or noReply.
+// Any majority would be correct, but the fastest disks report entries that are not committed yet.
+func (q *question) majorityIndex(voters []uint32) uint64 {
+	var memory [MaxVoters]uint64
+	return sortedIndexes(memory[:0], voters, q.replyOf)[len(voters)/2]
 }
 
 // questions is the maximum number of unanswered questions. Further reads wait, and then share one question.
@@ -42,44 +69,33 @@ func (r *requests) endEpoch() {
 
 func (r *requests) onHere(from uint32, m here) {
 	for i := range r.reads.asked {
-		if q := &r.reads.asked[i]; r.exchange.isOpen(m.epoch) && q.number <= m.number {
-			q.index = max(q.index, m.index)
-			if !slices.Contains(q.responders, from) {
-				q.responders = append(q.responders, from)
-			}
+		if q := &r.reads.asked[i]; r.exchange.isOpen(m.epoch) && q.number <= m.number && q.replyOf(from) == noReply {
+			q.replies = append(q.replies, reply{from, m.index})
 		}
 	}
 }
 
-// answerReads sends a question for the new reads, and returns the reads that are ready. A read needs replies from a majority of each
-// set of voters that has been in force since its question. The highest index in the replies must be committed, and so must
-// the entry Open, which covers the commands that were answered in earlier epochs.
+// answerReads sends a question for the new reads, and returns the reads that are ready: those whose index is committed.
+// docs/replication.md has the argument.
 func (r *requests) answerReads(ready []ReadReady) []ReadReady {
 	rs := &r.reads
-	for _, s := range r.ledger.takeNewSets() {
-		for i := range rs.asked {
-			rs.asked[i].sets = append(rs.asked[i].sets, s)
-		}
-	}
 	if r.exchange.phase != open || !r.epoch.adopted {
 		return ready
 	}
+	voters := r.ledger.log.sets[0]
 	if len(rs.new) > 0 && len(rs.asked) < questions {
 		rs.numbers++
-		q := question{number: rs.numbers, responders: []uint32{r.env.Self}, index: r.epoch.onDisk(), ids: rs.new}
-		if s := r.ledger.log.sets[0]; s.index <= r.ledger.Committed {
-			q.sets = []voterSet{s}
-		}
+		q := question{number: rs.numbers, replies: make([]reply, 0, len(voters.ids)), ids: rs.new}
+		q.replies = append(q.replies, reply{r.env.Self, r.epoch.onDisk()})
 		rs.asked = append(rs.asked, q)
 		rs.new = nil
 		r.out.send(askMessage, 0, &ask{r.exchange.number, rs.numbers})
 	}
+	// The replies say nothing about what was committed in earlier epochs, or by earlier voters.
+	floor := max(r.epoch.opening, voters.index)
 	rs.asked = slices.DeleteFunc(rs.asked, func(q question) bool {
-		index := max(q.index, r.epoch.opening)
-		for _, s := range q.sets { // earlier voters have committed the entries up to here, and the new ones may lack them
-			index = max(index, s.index)
-		}
-		if r.ledger.Committed < index || !majority(q.sets, func(id uint32) bool { return slices.Contains(q.responders, id) }) {
+		index := max(floor, q.majorityIndex(voters.ids))
+		if r.ledger.Committed < index {
 			return false
 		}
 		if r.ledger.withholds(index) {

@@ -33,6 +33,15 @@ func majority(sets []voterSet, has func(id uint32) bool) bool {
 	return len(sets) > 0
 }
 
+// sortedIndexes returns the index of each voter, in ascending order. It appends to list, which must be empty.
+func sortedIndexes(list []uint64, voters []uint32, indexOf func(id uint32) uint64) []uint64 {
+	for _, id := range voters {
+		list = append(list, indexOf(id))
+	}
+	slices.Sort(list)
+	return list
+}
+
 // inForce returns the set in force after entry k and all later ones.
 func inForce(sets []voterSet, k uint64) []voterSet {
 	for len(sets) > 1 && sets[1].index <= k {
