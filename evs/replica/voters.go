@@ -12,8 +12,9 @@ import (
 	"stampede/internal/replication"
 )
 
-// ChangeVoters adds and removes voters, and returns when the change is in force. If several changes are made at the same time, at
-// any replicas, all of them take effect.
+// ChangeVoters adds and removes voters, and returns when the change is in force and on the disks of a majority of the new
+// voters. The removed hosts can then be switched off. If several changes are made at the same time, at any replicas, all of
+// them take effect.
 //
 // The change is refused, and the error names the processor, if a removed processor does not vote, or if an added one has no
 // replica that catches up within four seconds. It is also refused if a majority of the resulting voters has no such replica,
@@ -65,7 +66,7 @@ func processors(ids []uint32) (list []evs.ProcessorID) {
 	return list
 }
 
-// SetVoters makes these processors the voters, and returns when the change is in force. They need not have been voters
+// SetVoters makes these processors the voters, and returns at the same point as ChangeVoters. They need not have been voters
 // before. SetVoters waits until a majority of them has caught up. If ctx ends before that, it is not known whether the
 // change takes effect; see Status.
 //
@@ -84,8 +85,11 @@ func (r *Replica) SetVoters(ctx context.Context, ids ...evs.ProcessorID) error {
 				err = c.SetVoters(now, voters)
 			}
 		})
-		if failed != nil || done {
+		if failed != nil {
 			return failed
+		}
+		if done {
+			return r.ChangeVoters(ctx, nil, nil) // An empty change only waits for the disks of the voters.
 		}
 		if err != nil && !errors.Is(err, replication.ErrNotReady) {
 			return fmt.Errorf("replica: %w", err)

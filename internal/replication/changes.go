@@ -32,14 +32,14 @@ type changes struct {
 
 // Change is a request to add and remove voters: see Core.ChangeVoters.
 type Change struct {
-	// Done is set when the change is committed, or was refused. In the second case, Err has the reason.
+	// Done is set when the new voters have committed an entry, or the change was refused. In the second case, Err has the reason.
 	Done bool
 	Err  error
 
 	add, remove []uint32
 	step        changeStep
 	epoch       uint64 // epoch in which the change of voters is being attempted; a new epoch starts a new attempt
-	index       uint64 // log index that the change of voters waits for: to be on the replicas' disks at first, to be committed in the last step
+	index       uint64 // log index that the change of voters waits for: to be on the replicas' disks at first, to be committed in the last two steps
 	deadline    int64  // time in ns at which the change of voters stops waiting for the new voters, or for its turn
 	sent        bool   // whether the log entry with the new voters was sent, perhaps in an earlier epoch
 }
@@ -51,6 +51,7 @@ const (
 	claiming                     // the replica has requested its turn to change the voters (sent a Claim), and waits for that turn
 	releasing                    // the replica has ended its turn to change the voters (sent a Release), and waits for that message's delivery
 	committing                   // the replica's turn is over, and the change of voters waits until the log is committed up to that point
+	confirming                   // the change is committed, and waits until the new voters have committed an entry: see ledger.acceptable
 )
 
 // turns is the queue of the replicas that have sent a Claim in this epoch, and no Release yet.
@@ -100,7 +101,12 @@ func (c *changes) advance() {
 		return
 	}
 	h := c.change()
-	if h != nil && h.step == committing && c.ledger.Committed >= h.index {
+	if h != nil && h.step == committing && h.Err == nil && c.ledger.Committed >= h.index {
+		h.step = confirming
+		h.index = c.epoch.next
+		c.requests.submitOnce(0, note{})
+	}
+	if h != nil && h.step >= committing && c.ledger.Committed >= h.index {
 		h.Done, h, c.list = true, nil, c.list[1:]
 	}
 	if h == nil && len(c.list) > 0 {

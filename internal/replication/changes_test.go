@@ -87,3 +87,23 @@ func TestAddedReplicaMustRun(t *testing.T) {
 		w.finish(a | b | c)
 	})
 }
+
+// The old voters vanish as soon as the change is done, and the power fails. Any majority of the new voters goes on,
+// also if it was slow to write, or to hear that the change is committed.
+func TestDoneChangeSurvivesAPowerCut(t *testing.T) {
+	play(t, 5, a|b, func(w *world) {
+		change := w.hosts[0].Core.ChangeVoters(w.now, (c | d | e).ids(), (a | b).ids())
+		w.touched(0)
+		w.unheard[3], w.unheard[4] = a|b, a|b
+		done := func() bool { return change.Done }
+		w.run(done)
+		w.unheard = [maxSites]sites{}
+		w.run(done)
+		for tries := 0; !done() && tries < 20 && w.tick(); tries++ {
+			w.run(done)
+		}
+		w.expect(change.Done && change.Err == nil, "the change is done: %v, with the error %v", change.Done, change.Err)
+		w.restartWith(a | b | c | d | e)
+		w.settle(d|e, "without the old voters")
+	})
+}

@@ -15,6 +15,8 @@ type disk struct {
 	synced uint64   // number of writes that have reached the disk since the program started
 	// promised is Head.Promised of the last write that is on disk, or 0 if that write does not have Head.Counts set.
 	promised uint64
+	// accepted is the index up to which the replica may report the log as durable: see ledger.acceptable.
+	accepted uint64
 	// rewrite is the number of the last write that replaces entries. Until it is done, those up to tail may be stale.
 	rewrite uint64
 }
@@ -24,14 +26,16 @@ type mark struct {
 	tail     position
 	bytes    int // bytes of all log entries in one disk write together, including entryBytes of overhead for each
 	promised uint64
+	accepted uint64
 }
 
 func (d *disk) begin(w Write) {
 	d.writes, d.marks, d.made = append(d.writes, w), append(d.marks, mark{}), d.made+1
 }
 
-// write queues a Write after which the log ends at tail. It joins the last write if that was not taken yet.
-func (d *disk) write(h Head, first uint64, entries []Entry, tail position) {
+// write queues a Write after which the log ends at tail, and is accepted up to an index. It joins the last write if that
+// was not taken yet.
+func (d *disk) write(h Head, first uint64, entries []Entry, tail position, accepted uint64) {
 	n := len(d.writes)
 	if n == 0 || first != 0 && d.writes[n-1].First != 0 && d.writes[n-1].First+uint64(len(d.writes[n-1].Entries)) != first {
 		d.begin(Write{})
@@ -46,6 +50,7 @@ func (d *disk) write(h Head, first uint64, entries []Entry, tail position) {
 	if m.promised = 0; h.Counts {
 		m.promised = h.Promised
 	}
+	m.accepted = accepted
 	size := entriesBytes(entries)
 	m.tail, m.bytes, d.bytes = tail, m.bytes+size, d.bytes+size
 }
@@ -61,6 +66,7 @@ func (d *disk) done(writes uint64) {
 	for ; d.synced < min(writes, d.made); d.synced++ {
 		m := &d.marks[0]
 		d.tail, d.promised = m.tail, m.promised
+		d.accepted = m.accepted
 		d.bytes -= m.bytes
 		d.marks = dequeue(d.marks)
 	}
