@@ -69,6 +69,7 @@
 //	                            at each, a program floods a Stream, with 64 commands or N in flight
 //	read IDS                    somebody reads there; measure counts the delay as a lag
 //	disk IDS sync D [rate N]    their disks need D for a write, and write N kbit/s
+//	machine IDS lag D           their state machines often pause for up to D
 //
 //	network QUALITY …           loss P% duplicate P% replay P% reorder P% corrupt P%
 //	                            delay D jitter D

@@ -48,6 +48,7 @@ func init() { // not a literal, because the command when refers to the table
 		"stream":      stream{Window: 64},
 		"read":        readOnce{},
 		"disk":        disk{},
+		"machine":     machine{},
 		"ask":         ask{Times: 1},
 
 		// The network.

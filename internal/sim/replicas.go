@@ -72,8 +72,10 @@ type replica struct {
 	disk     disk     // speed of the disk; zero if the script has not set it
 	synced   int      // Host.Written when the last write began
 	syncing  bool
-	returns  bool  // whether callers are about to take their results
-	tickAt   int64 // simulated time (ns) at which the replica's Tick is called next; the constant never if no call is scheduled
+	machine  machine // speed of the state machine; zero if the script has not set it
+	pausing  bool    // whether the state machine is in one of its pauses
+	returns  bool    // whether callers are about to take their results
+	tickAt   int64   // simulated time (ns) at which the replica's Tick is called next; the constant never if no call is scheduled
 }
 
 // newReplica equips a node, if the script has a service.
@@ -117,6 +119,7 @@ func (w *world) startReplica(n *node) {
 	}
 	r.synced = 0
 	r.syncing = false
+	r.pausing = false
 	r.returns = false
 	r.tickAt = never
 	if n.id == w.script.stray && r.Judge == &w.judge && len(w.judge.Entries) > 0 {
@@ -187,10 +190,7 @@ func (w *world) serve(n *node) {
 		return
 	}
 	r.Take()
-	for _, work := r.Waits(); work > 0 && w.failure == nil; _, work = r.Waits() {
-		r.Work()
-		r.Take()
-	}
+	w.runMachine(n)
 	w.fillQueue(n)
 	if r.Ended != nil {
 		w.laterInRun(n, w.Now+int64(time.Millisecond), func() { w.restartReplica(n) })
@@ -207,6 +207,23 @@ func (w *world) serve(n *node) {
 				w.serve(n)
 			}
 		})
+	}
+}
+
+// runMachine does the work of a state machine, until there is no more or the machine pauses.
+func (w *world) runMachine(n *node) {
+	r := n.replica
+	for _, work := r.Waits(); work > 0 && !r.pausing && w.failure == nil; _, work = r.Waits() {
+		if r.machine.Lag > 0 && !w.converged && w.rng.IntN(3) == 0 {
+			r.pausing = true
+			w.laterInRun(n, w.Now+w.rng.Int64N(int64(r.machine.Lag)), func() {
+				r.pausing = false
+				w.serve(n)
+			})
+			return
+		}
+		r.Work()
+		r.Take()
 	}
 }
 
@@ -368,9 +385,9 @@ func (w *world) missingAnswers(n *node) (text string) {
 			return "" // perhaps there is no majority
 		}
 	}
-	writes, _ := r.Waits()
+	writes, work := r.Waits()
 	ops, reads := r.Asked()
-	if s := r.Core.Status(); writes+ops+reads > 0 || s.Committed != uint64(len(r.Judge.Entries)) || s.Problem != "" {
+	if s := r.Core.Status(); writes+work+ops+reads > 0 || s.Committed != uint64(len(r.Judge.Entries)) || s.Problem != "" {
 		return fmt.Sprintf("has %d operations and %d reads without an answer, and %d of %d entries: %s", ops, reads, s.Committed, len(r.Judge.Entries), s.Problem)
 	}
 	return ""
@@ -392,6 +409,11 @@ func (g *generator) service() {
 	for range 1 + g.rng.IntN(4) {
 		times := 1 + g.rng.IntN(40)
 		g.at(g.time()/4, "ask ID times %d every %v", times, (g.length / time.Duration(times)).Round(time.Microsecond))
+	}
+	for _, id := range g.ids {
+		if g.chance(40) {
+			g.at(0, "machine %d lag %v", id, time.Millisecond<<g.rng.IntN(7))
+		}
 	}
 	g.at(g.length, "start all")
 }

@@ -123,6 +123,20 @@ func (c disk) duration(bytes int) int64 {
 	return int64(c.Sync) + int64(bytes)*8_000_000/c.Rate
 }
 
+// machine makes state machines fall behind their logs until converge: machine 2 lag 20ms
+//
+// Before a third of its entries, such a machine pauses for up to that time. Without this command, it needs no time.
+type machine struct {
+	IDs []wire.ProcessorID
+	Lag time.Duration `after:"lag" range:"1us..1s"`
+}
+
+func (c machine) run(w *world) {
+	for _, n := range w.replicasOf(c.IDs) {
+		n.replica.machine = c
+	}
+}
+
 // replicasOf is nodesOf for commands that need a service.
 func (w *world) replicasOf(ids []wire.ProcessorID) []*node {
 	if len(w.script.voters) == 0 {
