@@ -45,22 +45,29 @@ func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
 func (w *drawnWorld) run() {
 	for _, h := range w.hosts {
-		w.repeat(w.do(h), 1+w.random.IntN(2))
-		w.repeat(w.call(h), 1)
-		w.repeat(w.read(h), 3)
-		w.repeat(w.query(h), 2)
+		do, call, read, query := w.do(h), w.call(h), w.read(h), w.query(h)
+		w.operations = append(w.operations, do, call, read, query)
+		for _, o := range []operation{do, do, call} {
+			w.repeat(100*time.Millisecond, func(timeout time.Duration) { w.try(o, timeout) })
+		}
+		for _, o := range []operation{read, query} { // Reads keep coming while earlier ones wait for a slow machine.
+			w.repeat(30*time.Millisecond, func(timeout time.Duration) { w.running.Go(func() { w.try(o, timeout) }) })
+		}
+		if w.random.IntN(2) == 0 {
+			w.repeat(400*time.Millisecond, func(time.Duration) { h.pause.Store(int64(50 * time.Millisecond)) })
+		}
 	}
 	w.drawSpeeds()
 	// Each world has its own mix, so that some have many events of one kind.
 	kinds := []func(){
-		w.drawSpeeds, w.changeVoters, w.changeVoters, w.retireVoters, w.snapshot, w.stopAll,
-		w.crashSome, w.restartProgram, w.wipe, w.partition, w.disturb,
+		w.drawSpeeds, w.changeVoters, w.beginChange, w.retireVoters, w.snapshot, w.stopAll,
+		w.crashSome, w.restartProgram, w.wipe, w.partition, w.disturb, w.cluster.Heal,
 	}
-	mix := []func(){w.cluster.Heal}
+	mix := []func(){func() { w.settle(w.hosts) }, w.changeVoters}
 	for range 5 {
 		mix = append(mix, pick(w.random, kinds...))
 	}
-	for i := 0; i < 12 && !w.Failed(); i++ {
+	for i := 0; i < 10 && !w.Failed(); i++ {
 		pick(w.random, mix...)()
 		time.Sleep(pick[time.Duration](w.random, 0, 10, 50, 400) * time.Millisecond)
 		if w.random.IntN(2) == 0 {
@@ -73,18 +80,15 @@ func (w *drawnWorld) run() {
 	}
 }
 
-// repeat lets some callers repeat an operation until the test ends.
-func (w *drawnWorld) repeat(o operation, callers int) {
-	w.operations = append(w.operations, o)
-	for range callers {
-		random := rand.New(rand.NewPCG(w.random.Uint64(), 0))
-		pause := pick[time.Duration](random, 10, 50, 200) * time.Millisecond
-		w.running.Go(func() {
-			for sleepUnlessDone(w.ctx, time.Duration(random.Int64N(int64(pause)))) {
-				w.try(o, pick[time.Duration](random, 20, 500, 5000)*time.Millisecond)
-			}
-		})
-	}
+// repeat calls f with random timeouts until the test ends, after random pauses of at most limit.
+func (w *drawnWorld) repeat(limit time.Duration, f func(timeout time.Duration)) {
+	random := rand.New(rand.NewPCG(w.random.Uint64(), 0))
+	limit /= pick[time.Duration](random, 1, 3)
+	w.running.Go(func() {
+		for sleepUnlessDone(w.ctx, time.Duration(random.Int64N(int64(limit)))) {
+			f(pick[time.Duration](random, 20, 500, 5000) * time.Millisecond)
+		}
+	})
 }
 
 // try runs an operation with a timeout.
@@ -126,15 +130,21 @@ func (w *drawnWorld) setVoters(ids []evs.ProcessorID) error {
 	return err
 }
 
+// changeVoters makes several changes in a row, as long as they succeed.
 func (w *drawnWorld) changeVoters() {
-	_, ids := w.some()
-	if w.random.IntN(4) == 0 { // The next event comes at any moment of this change.
-		r := pick(w.random, w.hosts...).replica()
-		w.try(func(ctx context.Context) error { return r.SetVoters(ctx, ids...) }, time.Millisecond)
-		w.Logf("host %d begins to set the voters %v", r.self, ids)
-		return
+	for range 4 {
+		if _, ids := w.some(); w.setVoters(ids) != nil {
+			return
+		}
 	}
-	w.setVoters(ids)
+}
+
+// beginChange does not wait, so the next event comes at any moment of the change.
+func (w *drawnWorld) beginChange() {
+	_, ids := w.some()
+	r := pick(w.random, w.hosts...).replica()
+	w.Logf("host %d begins to set the voters %v", r.self, ids)
+	w.try(func(ctx context.Context) error { return r.SetVoters(ctx, ids...) }, time.Millisecond)
 }
 
 // retireVoters cuts the power right after a change. A bare majority of the new voters must go on alone.
