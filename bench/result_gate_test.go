@@ -229,6 +229,7 @@ func FuzzParseResults(f *testing.F) {
 	csv := savedFlood(f, WriteCSV, 1.5)
 	f.Add(bytes.Replace(csv, []byte("flood"), []byte(`"pause 1s, flood"`), 1))
 	f.Add([]byte(strings.NewReplacer(",", ";", ".", ",").Replace(string(csv))))
+	f.Add([]byte("sep=;\n" + strings.NewReplacer(",", " ; ", "suite", `"Suite"`).Replace(string(csv))))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if results, err := parseResults(text); err == nil {
 			if c := (&Gate{earlier: results}).compare(results); c.regressions > 0 {

@@ -38,7 +38,7 @@ var (
 
 // readResults reads the results of one bench from a file, an archive or a directory.
 func readResults(ctx context.Context, path string) ([]Result, error) {
-	var s saved
+	s := saved{path: path}
 	u := unpacker{visit: s.add}
 	for _, name := range resultFiles(path) {
 		f, err := input.Open(ctx, name)
@@ -77,6 +77,7 @@ func resultFiles(path string) (files []string) {
 
 // saved collects the results of one bench: one JSON file, or else the CSV files of one directory.
 type saved struct {
+	path              string // what the user has named
 	fromJSON, fromCSV []Result
 	csvDir            string
 }
@@ -87,13 +88,16 @@ func (s *saved) add(name string, content *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
-	text := bufio.NewReader(decoded)
-	if separator := csvSeparator(text); separator != 0 {
+	text := bufio.NewReaderSize(decoded, maxCSVStart)
+	if format, found := findCSVHeader(text); found {
+		if format.titleLines > 0 && name != s.path && filepath.Ext(name) == ".txt" {
+			return nil // In an archive of a recording, this is a transcript, which quotes the runs that were replaced.
+		}
 		if s.fromCSV != nil && s.csvDir != filepath.Dir(name) {
 			return errSeveralBenches
 		}
 		s.csvDir = filepath.Dir(name)
-		s.fromCSV, err = appendCSV(s.fromCSV, text, separator)
+		s.fromCSV, err = appendCSV(s.fromCSV, text, format)
 		return err
 	}
 	results, err := decodeJSON(text)
@@ -115,6 +119,8 @@ func (s *saved) results() ([]Result, error) {
 		return s.fromJSON, nil
 	case s.fromCSV != nil:
 		return s.fromCSV, nil
+	case s.csvDir != "":
+		return nil, errors.New("it has the header of --csv, but no runs")
 	}
 	return nil, errNoResults
 }
