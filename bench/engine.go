@@ -24,6 +24,9 @@ type engine struct {
 	pingPong   bool // whether each sender has only one message in flight, so that even a flood measures latency
 	hidesOrder bool // whether its order cannot be checked
 
+	// setup is the present Result.Setup, and formerSetup that of saved results which name none.
+	setup, formerSetup string
+
 	timedUntil   string        // what ends the latency of a message, for the head of a table
 	startPerHost time.Duration // time that each host may add to the start of the cluster
 

@@ -38,6 +38,8 @@ func consensusEngine(name string) *engine {
 
 func raftEngine() *engine {
 	e := consensusEngine("raft")
+	e.setup = "raft-wal+LogCache"
+	e.formerSetup = "BoltDB"
 	e.minDetect = 5 * time.Millisecond
 	e.defaultDetect = time.Second // as in raft.DefaultConfig
 	e.timeouts = func(s *Scenario) string {

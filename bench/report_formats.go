@@ -58,7 +58,7 @@ func WriteBenchstat(w io.Writer, results []Result) error {
 		if !r.hasGap() || r.DeliveredPerS+r.GapMS == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.asked.path(), r.Cores, max(1, r.delivered()))
+		fmt.Fprintf(&b, "Benchmark%s-%d %d", r.asked.path()+r.setupPath(), r.Cores, max(1, r.delivered()))
 		add := func(unit string, v float64) {
 			if v > 0 {
 				fmt.Fprintf(&b, " %.6g %s", v, unit)
@@ -91,7 +91,7 @@ var csvHead = []any{
 	"delivered_per_s", "mb_per_s", "p50_us", "p99_us", "max_us", "gap_ms", "cpu_ns_per_delivery", "error",
 	"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
 	"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
-	"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect",
+	"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect", "setup",
 }
 
 // WriteCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
@@ -112,7 +112,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 		t.Row(append(line, reason, r.Changes, max(1, r.Tries), strings.Join(r.Repeated, " | "), r.LackedCPU, r.SocketFallback,
 			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS,
 			r.DurationS, link.SharePercent, link.DroppedPercent, r.ProbeUS.p50(),
-			r.Variant, strings.Join(r.effectNotes(r.NotInEffect), " | "))...)
+			r.Variant, strings.Join(r.effectNotes(r.NotInEffect), " | "), r.Setup)...)
 	}
 	return t.WriteCSV(w)
 }

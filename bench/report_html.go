@@ -38,6 +38,9 @@ func WriteReport(w io.Writer, results []Result) error {
 			c.addTo(&p)
 		}
 	}
+	for _, text := range setups(results) {
+		p.Facts = append(p.Facts, webpage.Fact{Name: "setup", Value: text})
+	}
 	if names := fileSystems(results); names != "" {
 		p.Facts = append(p.Facts, webpage.Fact{Name: "file system", Value: names})
 	}

@@ -92,6 +92,7 @@ func caveats(results []Result, name func(*Result) string, omitted ...string) (se
 func (r *Result) title() string { return r.about() + ", " + bytesOf(&r.Scenario) }
 
 func writeCaveats(w io.Writer, results []Result) {
+	writeWrapped(w, "", setups(results)...)
 	if names := fileSystems(results); names != "" {
 		writeWrapped(w, "", "The services had their data on "+names+".")
 	}

@@ -63,7 +63,7 @@ const cpuFigure = "CPU/delivery"
 // measures returns the figures that are compared.
 func measures(results []Result) (all []measure) {
 	key := func(r *Result) string {
-		settings := r.reported().canonical().path()
+		settings := r.reported().canonical().path() + r.setupPath()
 		if r.settingsInName {
 			settings += fmt.Sprintf("/name=%q", strings.ReplaceAll(r.Name, "/", " per "))
 		}
@@ -111,7 +111,7 @@ func measures(results []Result) (all []measure) {
 			unit, _ := r.unit()
 			settings := r.reported().canonical()
 			settings.Rate = 0
-			m := measure{key: settings.path() + "/p99=" + span(r.P99BoundUS),
+			m := measure{key: settings.path() + r.setupPath() + "/p99=" + span(r.P99BoundUS),
 				run: unit + ", " + r.seriesLabel(), figure: "knee", isRate: true, gated: !r.Peer(), runs: s}
 			for i, knee := range s.knees() {
 				m.add(i+1, knee.load())

@@ -31,6 +31,7 @@ type Host struct {
 	Addresses []netip.Addr // IP addresses of all hosts, indexed by host number - 1
 	Directory string       // directory in which this host's replica keeps its data
 	Engine    string
+	Size      int                         // bytes of a command
 	Apply     func(command []byte) []byte // applies a command to the bench's state machine, which checks it; not used with etcd
 
 	// LeaderTimeout is set if host 1 will be killed: the time after which the others suspect it. They have callers then, too.
@@ -41,7 +42,7 @@ type Host struct {
 func WorkFor(ctx context.Context, in io.Reader, out io.Writer, open func(context.Context, *Host) (Service, error)) error {
 	return worker.Work(ctx, in, out, func(ctx context.Context, a *worker.Assignment) (*worker.System, error) {
 		t := worker.NewTally(&a.Plan)
-		h := Host{ID: a.Host, Directory: a.Directory, Engine: a.Plan.Engine, Apply: t.Apply}
+		h := Host{ID: a.Host, Directory: a.Directory, Engine: a.Plan.Engine, Size: a.Plan.Size, Apply: t.Apply}
 		if a.Plan.Killed == 1 {
 			h.LeaderTimeout = a.Plan.FailureTimeout
 		}

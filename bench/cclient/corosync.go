@@ -61,7 +61,8 @@ func withDaemon(daemon, flags, conf string, client []string) []string {
 }
 
 // configuration is the template of corosync.conf. Logs are off, and settings that affect speed have
-// their defaults. The daemons get no realtime priority: several of them share the lab's few cores
+// their defaults, because the larger window_size that corosync.conf(5) allows gives no more throughput
+// in the lab. The daemons get no realtime priority: several of them share the lab's few cores
 // with the clients, which would starve.
 const configuration = `
 totem {

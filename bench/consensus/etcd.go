@@ -19,7 +19,8 @@ type etcdService struct {
 	server *exec.Cmd
 }
 
-// openEtcd runs the program etcd, which must be installed.
+// openEtcd runs the program etcd, which must be installed. It keeps the defaults, as etcd's tuning guide advises for a
+// local network. All callers share one connection, because more connections are no faster in the lab.
 func openEtcd(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	here := fmt.Sprintf("http://%v:2379", h.Addresses[h.ID-1])
 	peer := fmt.Sprintf("http://%v:2380", h.Addresses[h.ID-1])

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	wal "github.com/hashicorp/raft-wal"
 
 	"stampede/bench"
 	"stampede/evs/replica"
@@ -19,7 +21,15 @@ type raftService struct {
 	futures chan raft.ApplyFuture // commands of Send that were not received yet, oldest first
 }
 
-// openRaft opens a server of HashiCorp's library with its usual store on disk, and settings for a high load.
+// Limits of the log cache. It holds more than a stream keeps in flight, so that the leader need not read commands from
+// the disk in order to replicate them.
+const (
+	maxCachedEntries = 2 * replica.Window
+	maxCachedBytes   = 256 << 20
+)
+
+// openRaft opens a server of HashiCorp's library in the fastest configuration that syncs each command before it
+// answers. After a change that affects its speed, rename the setup in ../engine_consensus.go.
 func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	var all raft.Configuration
 	for _, a := range h.Addresses {
@@ -30,6 +40,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	c.LocalID = self.ID
 	c.BatchApplyCh = true
 	c.MaxAppendEntries = 1024
+	c.NoLegacyTelemetry = true
 	c.LogLevel = "ERROR"
 	var fsm raft.FSM = machine(h.Apply)
 	if h.LeaderTimeout > 0 {
@@ -38,7 +49,15 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 		c.LeaderLeaseTimeout = max(5*time.Millisecond, h.LeaderTimeout/2) // the library's minimum, and its default ratio
 		fsm = &sessions{FSM: fsm, applied: map[uint64]uint64{}}
 	}
-	store, err := raftboltdb.NewBoltStore(filepath.Join(h.Directory, "log"))
+	logDir := filepath.Join(h.Directory, "log")
+	if err := os.Mkdir(logDir, 0o700); err != nil {
+		return nil, err
+	}
+	store, err := wal.Open(logDir)
+	if err != nil {
+		return nil, err
+	}
+	cache, err := raft.NewLogCache(min(maxCachedEntries, maxCachedBytes/h.Size), store)
 	if err != nil {
 		return nil, err
 	}
@@ -46,11 +65,17 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, err := raft.NewTCPTransport(string(self.Address), nil, 3, 10*time.Second, io.Discard)
+	transport, err := raft.NewTCPTransportWithConfig(string(self.Address), nil, &raft.NetworkTransportConfig{
+		MaxPool:                 3,
+		MaxRPCsInFlight:         1, // On a local network, larger batches gain more than pipelining does.
+		Timeout:                 10 * time.Second,
+		Logger:                  hclog.NewNullLogger(),
+		MsgpackUseNewTimeFormat: true,
+	})
 	if err != nil {
 		return nil, err
 	}
-	r, err := raft.NewRaft(c, fsm, store, store, snapshots, transport)
+	r, err := raft.NewRaft(c, fsm, cache, store, snapshots, transport)
 	if err != nil {
 		return nil, err
 	}
@@ -97,6 +122,18 @@ func (s raftService) Close() error { return s.Shutdown().Error() }
 type machine func(command []byte) []byte
 
 func (m machine) Apply(l *raft.Log) any { return m(l.Data) }
+
+// ApplyBatch implements raft.BatchingFSM, with which the library does its bookkeeping once for each batch.
+func (m machine) ApplyBatch(entries []*raft.Log) []any {
+	results := make([]any, len(entries))
+	for i, l := range entries {
+		if l.Type == raft.LogCommand {
+			results[i] = m.Apply(l)
+		}
+	}
+	return results
+}
+
 func (machine) Snapshot() (raft.FSMSnapshot, error) {
 	return nil, errors.New("a run is too short for snapshots")
 }

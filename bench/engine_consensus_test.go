@@ -1,0 +1,52 @@
+package bench
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
+
+func TestRaftIsNotTakenForItsFormerSetup(t *testing.T) {
+	present := floodOf("raft", 0, 100)
+	former := present
+	former.Setup = ""
+	formats := map[string]func(io.Writer, []Result) error{"JSON": WriteJSON, "CSV": WriteCSV}
+	saveAndRead := func(format string, r Result) []Result {
+		var file bytes.Buffer
+		testenv.Must(t, formats[format](&file, []Result{r}))
+		results, err := parseResults(file.Bytes())
+		testenv.Must(t, err)
+		return results
+	}
+	for before := range formats {
+		for now := range formats {
+			later := saveAndRead(now, present)
+			c := (&Gate{earlier: saveAndRead(before, former)}).compare(later)
+			const want = "it has setup=raft-wal+LogCache, and the earlier run setup=BoltDB"
+			if c.matched || !strings.Contains(fmt.Sprint(c.notes), want) {
+				t.Errorf("%s, then %s: matched is %t, with the notes %q", before, now, c.matched, c.notes)
+			}
+			c = (&Gate{earlier: saveAndRead(before, present)}).compare(later)
+			if !c.matched {
+				t.Errorf("%s, then %s: equal setups do not match: %q", before, now, c.notes)
+			}
+		}
+	}
+}
+
+func TestReportsNameTheSetupOfRaft(t *testing.T) {
+	results := []Result{floodOf("raft", 0, 100)}
+	var terminal, benchstat, page strings.Builder
+	writeCaveats(&terminal, results)
+	testenv.Must(t, WriteBenchstat(&benchstat, results))
+	testenv.Must(t, WriteReport(&page, results))
+	for _, report := range []string{terminal.String(), benchstat.String(), page.String()} {
+		if !strings.Contains(report, "raft-wal") {
+			t.Errorf("the setup is missing from:\n%s", report)
+		}
+	}
+}
