@@ -207,6 +207,7 @@ func (c *Client) wait(ctx context.Context, cond *sync.Cond, done func() bool) er
 func (c *Client) Close() error {
 	c.end(ErrClosed)
 	c.running.Wait()
+	c.dialer.running.Wait()
 	return nil
 }
 

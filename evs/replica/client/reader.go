@@ -30,7 +30,7 @@ type Reader struct {
 
 	mu       sync.Mutex
 	idle     []*conn // the most recently used one is last
-	address  int     // index of the address that has answered last, at which the search for a replica begins
+	place    place   // the place that has answered last, at which the search for a replica begins
 	welcomed bool    // see dialer
 }
 
@@ -117,7 +117,7 @@ func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position
 		r.closeIdle() // they lead to the same replica, or were idle even longer
 		// A replica that has only closed an idle connection is tried again.
 		if reused && (codeOf(err) == port.Unavailable || errors.Is(err, os.ErrDeadlineExceeded)) {
-			d.attempts = c.address + 1
+			d.beginAt(origin{place: c.place, failed: true})
 		}
 	}
 }
@@ -132,7 +132,9 @@ func mayHaveRun(err error) bool {
 func (r *Reader) take(ctx context.Context) (*dialer, *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	d := &dialer{Options: r.options, attempts: r.address, welcomed: r.welcomed}
+	d, _ := newDialer(r.options)
+	d.beginAt(origin{place: r.place})
+	d.welcomed = r.welcomed
 	if len(r.idle) == 0 {
 		return d, nil
 	}
@@ -146,7 +148,7 @@ func (r *Reader) take(ctx context.Context) (*dialer, *conn) {
 func (r *Reader) keep(c *conn) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.address, r.welcomed = c.address, true
+	r.place, r.welcomed = c.place, true
 	if c.detach() && r.open.Err() == nil {
 		r.idle = append(r.idle, c)
 	} else {

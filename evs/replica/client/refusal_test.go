@@ -29,6 +29,7 @@ func (l lines) Write(b []byte) (int, error) {
 
 // A certificate expires while its client is connected. Then one of three ports closes, and the handshakes at the others fail.
 func TestExpiredCertificateEndsAClientWhileOneReplicaIsDown(t *testing.T) {
+	testenv.Long(t) // the client retries for 10 s
 	for _, x := range []struct {
 		whose  string
 		kind   error
@@ -144,12 +145,11 @@ func TestLateHelloIsTriedAgain(t *testing.T) {
 			t.Errorf("a late hello gets %+v", late)
 		}
 		for _, answer := range []*port.Error{late, port.ErrNoHello.(*port.Error)} { // the second is that of 0.3.0
-			paused := false
-			connect(t.Context(), t, client.Options{Dial: func(ctx context.Context, _ string) (net.Conn, error) {
-				if paused {
+			var paused atomic.Bool
+			connect(t.Context(), t, client.Options{Timeout: time.Minute, Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+				if paused.Swap(true) {
 					return s.dial(ctx, "1")
 				}
-				paused = true
 				time.Sleep(port.HelloTimeout)
 				return refusing(answer), nil
 			}})
