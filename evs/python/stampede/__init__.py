@@ -19,7 +19,8 @@ from ._errors import (
     UnavailableError,
 )
 from ._groups import Configuration, GroupChange, GroupEvent, Guarantee, Member, Message, Program
-from ._services import Answer, Event, Position, Service, Session
+from ._search import Service
+from ._services import Answer, Event, Position, Session
 
 __all__ = [
     "Answer",

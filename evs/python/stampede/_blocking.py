@@ -9,7 +9,9 @@ from typing import TypeVar
 from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, Operation, ThreadDriver, log
 from ._errors import ClosedError, Error
 from ._groups import GroupEvent, Groups, GroupsView, Guarantee
-from ._services import Answer, Command, Commands, Event, Following, Position, Querying, Retirement, Service, Session
+from ._queries import Querying
+from ._search import Service
+from ._services import Answer, Command, Commands, Event, Following, Position, Retirement, Session
 from ._stream import Bytes
 
 _T = TypeVar("_T")
@@ -137,8 +139,8 @@ class Client(_Resource):
 class Reader(_Resource):
     """Queries the state of a replicated service. It has no session, and writes nothing to the service's log.
 
-    It sends one query at a time, and holds its whole answer in memory. A refused query leaves it usable, and so does
-    one that raises Error because replicas have stalled three times during it.
+    The queries of several threads or tasks are sent together, and each answer is held whole in memory. A refused query
+    leaves it usable, and so does one that raises Error because replicas have stalled three times during it.
     """
 
     def __init__(self, service: Service | str, *, timeout: float | None = OPEN_TIMEOUT) -> None:

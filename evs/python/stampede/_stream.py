@@ -8,9 +8,7 @@ import select
 import socket
 import ssl
 import stat
-import threading
-from concurrent.futures import Future
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Union
 from weakref import WeakSet
@@ -142,23 +140,3 @@ def dial_daemon(path: str | os.PathLike[str] | None) -> Stream:
             raise UnavailableError(f"no daemon runs at {path}: {cure}") from None
         raise UnavailableError(f"cannot connect to the daemon at {path}: {error}") from None
     return stream
-
-
-def dial_replica(host: str, port: int, tls: ssl.SSLContext | None, timeout: float) -> Future[Stream]:
-    """Connects on another thread, because looking up a name blocks."""
-    future: Future[Stream] = Future()
-
-    def dial() -> None:
-        try:
-            with ExitStack() as unless_connected:
-                sock = unless_connected.enter_context(socket.create_connection((host, port), timeout))
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                stream = Stream(tls.wrap_socket(sock, server_hostname=host) if tls else sock)
-                unless_connected.pop_all()
-        except Exception as error:
-            future.set_exception(error)
-        else:
-            future.set_result(stream)
-
-    threading.Thread(target=dial, name="stampede dial", daemon=True).start()
-    return future

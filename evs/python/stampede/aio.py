@@ -15,7 +15,9 @@ from typing import TypeVar
 from ._drivers import CLOSE_TIMEOUT, OPEN_TIMEOUT, LoopDriver, Operation, log
 from ._errors import ClosedError, Error
 from ._groups import GroupEvent, Groups, GroupsView, Guarantee
-from ._services import Answer, Command, Commands, Event, Following, Position, Querying, Retirement, Service, Session
+from ._queries import Querying
+from ._search import Service
+from ._services import Answer, Command, Commands, Event, Following, Position, Retirement, Session
 from ._stream import Bytes
 
 __all__ = ["Client", "Connection", "Follower", "Pending", "Reader", "retire"]

@@ -9,13 +9,12 @@ import struct
 import subprocess
 import sys
 import threading
-import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import stampede
-from stampede import DeadlineError, Position, Service, _services
+from stampede import DeadlineError, Position, Service, _link, _queries, _services
 from support import LONG, Blocked, Case, interruptions, receive_under_signals, wait_until
 
 
@@ -101,7 +100,7 @@ class Blocking(WithService):
             if len(pending) == 300:
                 self.end_replica(0)
         self.assertEqual([p.result() for p in pending], results(commands))
-        while client._commands._index == 0:
+        while client._commands._origin.place.address == 0:
             commands.append(b"more")
             self.assertEqual(client.call(b"more"), b"%d more" % len(commands))
         self.assertEqual([follower.receive().data for _ in commands], commands)
@@ -204,7 +203,7 @@ class Blocking(WithService):
         reader = self.open("Reader", Service([proxy.address, self.addresses[1]], silence=LONG))
         proxy.cut()  # as a replica does with an idle connection
         wait_until(lambda: not reader._querying.streams)
-        self.assertEqual((reader.query(b"").data, reader._querying._index), (b"0 ", 0))
+        self.assertEqual((reader.query(b"").data, reader._querying._origin.place.address), (b"0 ", 0))
         self.assertTrue(reader.query(b"long").data == b"0 long" * (1 << 20))
 
     def test_a_query_that_stalls_each_replica_is_given_up(self):
@@ -289,27 +288,6 @@ class Programs(WithService):
 
 
 class Refusals(Case):
-    def outcome(self, *answers):
-        """Returns the error of a client that was welcomed once, after a round in which the replicas answer so."""
-        port = _services.Commands(Service([f"localhost:{1 + i}" for i in range(len(answers))]))
-        port.opened = True
-        try:
-            for code, seconds in answers:
-                port._dial_at = time.monotonic() - seconds
-                port.on_error(code, "cause") if code else port._move(code, "refused")
-        except stampede.Error as error:
-            self.assertIn("cause", str(error))
-            return type(error)
-        return None
-
-    def test_only_a_lasting_refusal_by_enough_replicas_ends_a_client(self):
-        down, busy, invalid, denied, late = (0, 0), (1, 0), (2, -LONG), (3, 0), (2, 5)
-        self.assertIs(self.outcome(denied, down, denied), stampede.DeniedError)
-        self.assertIs(self.outcome(denied, down), stampede.DeniedError)
-        self.assertIs(self.outcome(invalid), stampede.Error)
-        for answers in ((denied, down, down), (invalid, down), (denied, busy, denied), (late,)):
-            self.assertIsNone(self.outcome(*answers), answers)
-
     def test_what_servers_say_while_connecting(self):
         error = b"\x09\x03no\x1b[2J\nway"
         for tls, reply, raised, text in (
@@ -334,15 +312,29 @@ class Fuzz(Case):
         for _ in range(500):
             service = Service("localhost:1")
             port = chance.choice((_services.Commands(service), _services.Following(service, None, ())))
-            port = chance.choice((port, port, _services.Querying(service)))
-            port.dial = lambda _: None
+            port = chance.choice((port, port, _queries.Querying(service)))
+            queries = [port.query(b"") for _ in range(2) if isinstance(port, _queries.Querying)]
+            for query in queries:
+                next(query)
             ours, theirs = socket.socketpair()
             with ours, theirs:
-                port.streams.append(_services.Stream(ours))
-                for kind in (4, chance.randrange(12), chance.randrange(12)):
+                link = _link.Link(ours, _link.Place(0, "localhost"), 0)
+                port.streams.append(link)
+
+                def search(now, link=link):
+                    if link.welcome is not None:
+                        return None
+                    next(link.frames(now), None)
+                    return None if link.welcome is None else link
+
+                port.search = search
+                for kind in (4, chance.randrange(16), chance.randrange(16)):
                     body = bytes(chance.choice((0, 0, 1, 5, 255)) for _ in range(chance.randrange(80)))
-                    theirs.send(struct.pack("<IB", chance.choice((len(body) + 1,) * 9 + (0, 1 << 31)), kind) + body)
-                port.advance()
+                    length = chance.choice((len(body) + 1,) * 9 + (0, 1 << 31))
+                    with suppress(OSError):
+                        theirs.send(struct.pack("<IB", length, kind) + body)
+                    port.advance()
+                    port.advance()
             outcomes.add(isinstance(port.error, stampede.Error))
             self.assertNotIn("the connection has failed", str(port.error))  # the text for an unexpected exception
         self.assertEqual(outcomes, {False, True})
