@@ -89,7 +89,7 @@ func (r *Replica) SetVoters(ctx context.Context, ids ...evs.ProcessorID) error {
 			return failed
 		}
 		if done {
-			return r.ChangeVoters(ctx, nil, nil) // An empty change only waits for the disks of the voters.
+			return r.ChangeVoters(ctx, nil, nil) // An empty change returns when the voters have committed a further entry.
 		}
 		if err != nil && !errors.Is(err, replication.ErrNotReady) {
 			return fmt.Errorf("replica: %w", err)

@@ -101,6 +101,11 @@ func (c *changes) advance() {
 		return
 	}
 	h := c.change()
+	if h == nil && len(c.list) > 0 && c.list[0].step == confirming { // Repeating the change could undo a later one.
+		h = c.list[0]
+		h.epoch = c.exchange.number
+		h.index = c.epoch.opening
+	}
 	if h != nil && h.step == committing && h.Err == nil && c.ledger.Committed >= h.index {
 		h.step = confirming
 		h.index = c.epoch.next

@@ -107,3 +107,40 @@ func TestDoneChangeSurvivesAPowerCut(t *testing.T) {
 		w.settle(d|e, "without the old voters")
 	})
 }
+
+// Only d has a change that makes it the sole voter. It meets e, which has committed another entry at that index, but has an
+// older log. They must not take the change for committed.
+func TestAbandonedChangeDoesNotComeIntoForce(t *testing.T) {
+	play(t, 5, a|b|c, func(w *world) {
+		// The first epoch leaves entries at a alone.
+		w.still = b | c | d | e
+		w.ask(12, 0)
+		w.restartWith(b | c | d | e)
+
+		// The second leaves the change at d alone.
+		w.still = a | e
+		w.form(b | c | d)
+		w.run(func() bool { return w.hosts[1].Core.OpenEpoch()+w.hosts[2].Core.OpenEpoch() != 0 })
+		w.dry = b | c
+		w.run(nil)
+		w.hosts[3].Core.ChangeVoters(w.now, d.ids(), (a | b | c).ids())
+		w.touched(3)
+		w.run(nil)
+		change := w.hosts[3].Core.Status().Last
+		w.ask(8, 3)
+		w.restartWith(b | c)
+
+		// The third commits the entries of a, and e fetches some of them.
+		w.dry, w.still = 0, d|e
+		w.form(a | b | c)
+		w.run(nil)
+		w.still = d
+		w.form(a | b | c | e)
+		w.run(func() bool { return w.hosts[4].Core.Head().Committed >= change })
+
+		w.still = a | b | c
+		w.form(d | e)
+		w.run(nil)
+		w.expect(w.hosts[3].Core.OpenEpoch() == 0, "two replicas without a vote open an epoch")
+	})
+}

@@ -33,8 +33,8 @@ func (d *disk) begin(w Write) {
 	d.writes, d.marks, d.made = append(d.writes, w), append(d.marks, mark{}), d.made+1
 }
 
-// write queues a Write after which the log ends at tail, and is accepted up to an index. It joins the last write if that
-// was not taken yet.
+// write queues a Write after which the log ends at tail, and may be reported up to accepted. It joins the last
+// write if that was not taken yet.
 func (d *disk) write(h Head, first uint64, entries []Entry, tail position, accepted uint64) {
 	n := len(d.writes)
 	if n == 0 || first != 0 && d.writes[n-1].First != 0 && d.writes[n-1].First+uint64(len(d.writes[n-1].Entries)) != first {

@@ -42,6 +42,7 @@ type round struct {
 	sets         []voterSet     // sets of voters, in each of which the exchange needs a majority
 	base         state          // report of the replica whose log the new epoch continues
 	settled      uint64         // highest committed log index in the replicas' reports, up to the one that decides the exchange
+	prolonged    bool           // whether the exchange has needed more States than release 0.10.0 and older wait for
 	founding     bool           // whether the exchange creates the service: all first voters have reported, and no report has a log entry
 	promised     []uint32       // processor IDs of the replicas whose promise to join the new epoch has been delivered
 	owesPromise  bool           // whether this replica must still send its promise to join the new epoch, once the epoch's number is on disk
@@ -168,10 +169,46 @@ func (x *exchange) decide() bool {
 		// The founders have nothing, and neither has any replica that they have heard: see listening.
 		x.founding = !slices.ContainsFunc(x.sets[0].ids, func(id uint32) bool { return x.state(id) == nil }) && len(x.sets[0].ids) > 0
 	}
-	return x.founding || majority(x.sets, func(id uint32) bool {
-		s := x.state(id)
-		return s != nil && s.Counts
-	})
+	if x.founding {
+		return true
+	}
+	if !majority(x.sets, x.counts) {
+		return false
+	}
+	if sets := inForce(x.base.sets, x.committedInBase()); !majority(sets, x.counts) {
+		x.sets = sets
+		x.prolonged = true
+		return false
+	}
+	return true
+}
+
+// counts reports whether a replica has sent a State that counts toward a majority.
+func (x *exchange) counts(id uint32) bool {
+	s := x.state(id)
+	return s != nil && s.Counts
+}
+
+// committedInBase returns the index up to which the States prove that the base is committed. Only a log that ends in the same
+// epoch is sure to be a prefix of it. Another one may have committed a different entry where the base has a change of the voters.
+// Once the voters at this index have a majority, the base has all committed entries, so x.settled holds for it, too.
+func (x *exchange) committedInBase() (index uint64) {
+	for _, s := range x.states {
+		if s.last.epoch == x.base.last.epoch {
+			index = max(index, s.Committed)
+		}
+	}
+	return index
+}
+
+// promiseName returns the name of the exchange in Promises. If it was prolonged, replicas of older releases may have
+// chosen another base. A different name keeps each side from counting the Promises of the other.
+func (x *exchange) promiseName() exchangeName {
+	name := x.name
+	if x.prolonged {
+		name.life = ^name.life
+	}
+	return name
 }
 
 func newer(a, b *state) bool {
@@ -237,14 +274,14 @@ func (x *exchange) promise() {
 func (x *exchange) tellPromise() {
 	if x.phase == promising && x.owesPromise && x.ledger.disk.promised >= x.number {
 		x.owesPromise = false
-		x.out.send(promiseMessage, 0, &promise{x.name, x.number})
+		x.out.send(promiseMessage, 0, &promise{x.promiseName(), x.number})
 	}
 }
 
 // onPromise opens the epoch with the Promise that makes a majority, at the same place in the order for all. It reports
 // whether it has done so.
 func (x *exchange) onPromise(from uint32, m promise) bool {
-	if x.phase != promising || m.exchange != x.name || slices.Contains(x.promised, from) {
+	if x.phase != promising || m.exchange != x.promiseName() || slices.Contains(x.promised, from) {
 		return false
 	}
 	x.promised = append(x.promised, from)

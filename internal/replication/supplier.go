@@ -36,8 +36,9 @@ func (u *supplier) peer(id uint32) *demand {
 	return u.peers[id]
 }
 
+// onAsk keeps the latest Ask of a peer, whose reply also serves the earlier ones. Asks are unordered.
 func (u *supplier) onAsk(from uint32, m ask) {
-	if p := u.peer(from); m.epoch >= p.ask.epoch {
+	if p := u.peer(from); m.epoch > p.ask.epoch || m.epoch == p.ask.epoch && m.number > p.ask.number {
 		p.ask = m
 	}
 }
