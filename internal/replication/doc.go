@@ -2,7 +2,7 @@
 // keep one log on their disks, and apply it. A command is answered when a majority of the voters has it on
 // disk. docs/replication.md has the rules and why they are correct.
 //
-// Readers who know Raft: there is no leader, no term to win and nothing to forward. The group orders all
+// Readers who know Raft: any replica takes commands, and there is no term to win. The group orders all
 // commands, of any replica, so each replica knows the index of each command when it is delivered. In Raft, the
 // leader collects who has an entry on disk. Here, each replica tells all others how far its disk is, with one
 // short message, Durable. In place of elections, there is an exchange after each change of the configuration:
