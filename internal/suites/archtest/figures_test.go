@@ -43,6 +43,7 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"simulated":   simulated,
 		"runs":        r.count,
 		"environment": r.environment,
+		"later":       r.later,
 		"directory":   func() string { return filepath.Base(r.dir) },
 	}).ParseFiles(root + "bench/results/figures.tmpl")
 	testenv.Must(t, err)
@@ -134,6 +135,18 @@ func (r *recording) environment(name string) string {
 		}
 	}
 	return unknown
+}
+
+// later returns the parts that were measured again after the code had changed, as a list for each commit.
+func (r *recording) later() map[string]string {
+	parts := map[string]string{}
+	for line := range strings.Lines(r.facts) {
+		var part, commit string
+		if _, err := fmt.Sscanf(line, "later %s %s", &part, &commit); err == nil {
+			parts[commit] = strings.TrimPrefix(parts[commit]+", `"+part+"`", ", ")
+		}
+	}
+	return parts
 }
 
 // count returns the number of runs that have a value in the column.
