@@ -86,7 +86,7 @@ func (p *frameProof) finding() string {
 	case p.inRow >= enoughDoubts:
 		return "this processor sends by UDP, which reaches the other members, while the frames of its packet socket do not" + cure
 	case p.trainsProved:
-		return "this processor sends trains by UDP, because those of its packet socket are lost" + cure
+		return "this processor sends trains by UDP, because the GSO batches of its packet socket are lost" + cure
 	}
 	return ""
 }

@@ -109,7 +109,7 @@ var linkFaults = []struct {
 	{links.Silent, "does not reach %s", "look at the cables and the ports of the switch, here and there"},
 	{links.NoUnicast, "loses unicast of %s", "look for a firewall, or for a switch that isolates its ports"},
 	{links.Short, "loses long datagrams of %s", "give all hosts, switches and tunnels of this link the same MTU, or lower mtu"},
-	{links.NoTrains, "loses trains of %s", "turn off the segmentation offload of the cards, bridges and tunnels of this link, or set gso to off"},
+	{links.NoTrains, "loses GSO batches of %s", "turn off the segmentation offload of the cards, bridges and tunnels of this link, or set gso to off"},
 	{links.Lossy, "loses datagrams of %s", "look for a damaged cable, or for other traffic that fills this link"},
 	{links.Recovering, "works again for %s, and is not used yet", "wait until it has been stable for a while"},
 }

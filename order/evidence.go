@@ -135,8 +135,8 @@ func (r *repairs) reportPaths() {
 	if t := &r.trains; t.lost >= enoughLost {
 		*t = trainWatch{next: r.sender.next}
 		r.audit.alarm = &Alarm{Member: r.ids[r.cfg.Self], Trains: true, What: "packet trains do not arrive at all members, single datagrams do: " +
-			"a device on the way, or a firewall, drops them. This processor now sends single datagrams, which takes more CPU time, " +
-			"and tries trains again later. Set gso = \"off\", or repair the device"}
+			"a device on the way, or a firewall, drops these GSO batches. This processor now sends single datagrams, which takes more CPU time, " +
+			"and tries GSO batches again later. Set gso = \"off\", or repair the device"}
 		return
 	}
 	for i := range r.members {

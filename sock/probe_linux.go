@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	errDamaged     = errors.New("a train did not arrive as it was sent")
+	errDamaged     = errors.New("a GSO batch did not arrive as it was sent")
 	errNotReceived = errors.New("nothing arrived over the loopback interface")
 )
 

@@ -63,7 +63,7 @@ func (f *nodeFlags) define(flags *pflag.FlagSet) {
 	flags.Uint64Var(&o.Deliver, "deliver", 0, "leave when so many messages of all senders were delivered")
 	flags.DurationVar(&o.Visits, "visits", 0, "how often another program joins a group and leaves it, so that the trace shows what all are told of it (default never)")
 	flags.StringVar(&o.Service, "service", "", "also run a replica of a service of counters in this directory, call it, and record the calls there (default none)")
-	flags.Var(newList(&o.Voters, parseProcessor), "voters", "the first voters of the service, such as 1,2,3")
+	flags.Var(newList(&o.Voters, parseProcessor), "voters", "the initial voters of the service, such as 1,2,3")
 	flags.DurationVar(&o.ChangeVoters, "change-voters", 0, "how often, on average, to make another majority of them the voters (default never)")
 	flags.StringVar(&o.VersionFile, "version-file", "", "file with the highest version that the replica offers; the node opens the replica again when it changes (default version 0)")
 	flags.StringVar(&o.Serve, "serve", "", "TCP address at which the replica serves all clients outside the cluster, from version 1 on (default none)")

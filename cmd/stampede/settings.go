@@ -56,7 +56,7 @@ var processorFlags = []settingFlag{
 	{"socket", conf.SocketWords},
 	{"gso", "send several datagrams as one (UDP_SEGMENT): " + conf.SwitchWords},
 	{"gro", "receive several datagrams as one (UDP_GRO): " + conf.SwitchWords},
-	{"gso-runt", "end trains of equal datagrams by a short one, for kernels that damage them: " + conf.SwitchWords},
+	{"gso-runt", "end GSO batches of equal datagrams by a short one, for kernels that damage them: " + conf.SwitchWords},
 	{"wait", "how to wait for the network: " + conf.WaitWords},
 	{"busy-poll", "read from the network card without its interrupt, 1us to 1s (default off)"},
 	{"cpus", "CPUs for the thread of the main loop (default any)"},

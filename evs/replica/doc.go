@@ -1,7 +1,6 @@
 // Package replica turns a program into a replicated service: several machines have the same state, and go on when
 // some of them fail. You write what a command does to the state. The package brings each command to all machines in one
-// order, keeps it on disk, and answers when a majority has it. There is no leader: every replica takes commands, and
-// nothing is forwarded or elected.
+// order, keeps it on disk, and answers when a majority has it. Any replica takes commands.
 //
 // # A first service
 //
@@ -32,7 +31,7 @@
 //
 // A new service begins when the replicas of all its voters run. Until then Do waits, and the log says who is missing.
 // Once the first Do has returned, a majority is always enough. From then on, start a replica with a directory without
-// Voters, so that it cannot found the service again. A service in memory keeps the list.
+// Voters, so that it cannot bootstrap the service again. A service in memory keeps the list.
 //
 // Open can also come after Start. Any goroutine may call Do and Read. The state itself may only be touched in the functions
 // of Read and Peek, because commands change it at any time.
@@ -136,7 +135,7 @@
 //	ordered while this replica catches up            32 MiB
 //	waiting for the Machine after Restore            24 MiB; the rest stays on disk
 //	read for another replica                         2 MiB for each, rounded up to whole writes
-//	read for a start or for Replica.Backup           one write; the log of a restored backup is one write
+//	read for a start or for Replica.Backup           one write, and up to 256 MiB of copied log files
 //
 // Commands that wait for a majority, results and events (Options.KeepBytes) take further memory, and Go's garbage
 // collector doubles the sum by default.
@@ -145,6 +144,7 @@
 //
 // [Replica.Stats] returns how many voters are up to date, how many calls were answered, and how long answers and writes to disk take. [WriteMetrics]
 // writes the same for Prometheus; examples/prometheus has alerts and a dashboard.
+// A program that embeds its processor should call Listen of package evs/admin, so that operators need no daemon.
 //
 // # Tests
 //

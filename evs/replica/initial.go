@@ -21,7 +21,7 @@ func (m *machine) saveInitial() error {
 	}
 	if err != nil { // a Machine in memory needs no snapshot until its log is long
 		if m.stopped.Err() == nil {
-			m.log.Warn("the first snapshot has failed; if the machine keeps its state in a file, move that file away before each start", "why", err)
+			m.log.Warn("the first snapshot has failed; if the state machine keeps its state in a file, move that file away before each start", "why", err)
 		}
 		return nil
 	}

@@ -129,7 +129,7 @@ func (m *machine) commit() (err error) {
 	defer m.state.Unlock()
 	t.lost = ErrClosed
 	if err := t.keeper.Commit(checkpoint); err != nil {
-		err = fmt.Errorf("the machine cannot commit its state: %w", err)
+		err = fmt.Errorf("the state machine cannot commit its state: %w", err)
 		if errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}

@@ -56,7 +56,7 @@ func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err 
 	defer guardMachine().end(&err)
 	b, err := m.tx.keeper.Recover()
 	if err != nil {
-		return fmt.Errorf("the machine cannot recover its state: %w", err)
+		return fmt.Errorf("the state machine cannot recover its state: %w", err)
 	}
 	c, sessions, err := replication.ReadCheckpoint(b)
 	switch {

@@ -26,8 +26,9 @@ func (l *historyLog) note(log *slog.Logger, own *Status, others []replication.Hi
 		log.Info("no other history of the service is heard any more")
 	}
 	for _, h := range others {
-		log.Warn("there is another history with the name of this service; "+
-			"stop the replicas of the one that is not meant, and keep their directories; if these are two services, give them different names",
+		log.Warn("possible split brain: there is another history with the name of this service; "+
+			"stop the replicas of the one that is not meant, and keep their directories; if these are two services, give them different names; "+
+			"see docs/operating-services.md",
 			"other", h.String(), "own_history", own.History, "own_voters", own.Voters, "own_entries", own.Last)
 	}
 }

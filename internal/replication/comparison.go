@@ -98,7 +98,8 @@ const keepAndRejoin = "Move the directory away and keep it, because the majority
 func (c *comparison) onResults(from uint32, d Digest) {
 	c.reported = max(c.reported, d.Index)
 	if index := c.results.add(from, d, c.ledger.voters()); index != 0 {
-		c.out.fail(fmt.Errorf("%w, at entry %d or before: find out why Apply gives different results. "+
+		c.out.fail(fmt.Errorf("%w, at entry %d or before: find out why Apply gives different results, "+
+			"or whether Restore of a Snapshot gives another state. "+
 			keepAndRejoin, ErrDiverged, index))
 	}
 }
@@ -107,7 +108,8 @@ func (c *comparison) onResults(from uint32, d Digest) {
 func (c *comparison) onState(from uint32, d Digest) {
 	if index := c.states.add(from, d, c.ledger.voters()); index != 0 {
 		c.out.fail(fmt.Errorf("%w, at entry %d or before: the program is not the same version everywhere, "+
-			"Apply uses something other than the state and the command, or a disk has given back other data. "+
+			"Apply uses something other than the state and the command, Restore of a Snapshot gives another state, "+
+			"or a disk has given back other data. "+
 			keepAndRejoin, ErrOtherState, index))
 	}
 }

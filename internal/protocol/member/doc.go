@@ -37,7 +37,7 @@
 //
 // # Terms
 //
-// docs/glossary.md has all terms. The names of datagrams begin with a capital letter:
+// docs/protocol.md defines the terms. The names of datagrams begin with a capital letter:
 //
 //   - A Join, in Gather, and a Beacon, at other times, announce a processor to all. They carry its
 //     row: the list of the processors that it hears.

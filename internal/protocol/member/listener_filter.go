@@ -57,7 +57,7 @@ func (l *listener) noteMulticastAnswer(now int64, p *peer) {
 	}
 	*s, t.reported = filterState{}, now
 	l.report(l.neighbours.problemWith(p.id, "multicast arrives, but not what it and this processor send to each other alone: probably a firewall drops it. "+
-		"The cluster works, but repairs lost datagrams more slowly. Let UDP pass between the two addresses, in both directions"))
+		"The cluster works, but retransmits lost datagrams more slowly. Let UDP pass between the two addresses, in both directions"))
 }
 
 // refuteFilter ends the test if a Join answers a Challenge that went to the peer alone. The answer to
