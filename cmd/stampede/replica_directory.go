@@ -93,6 +93,10 @@ Without --yes, print what the directory has, and change nothing.`,
 }
 
 func override(out io.Writer, path string, yes bool) error {
+	path, err := journal.Locate(path)
+	if err != nil {
+		return fmt.Errorf("replica override: %w", err)
+	}
 	name, stored, err := journal.Read(path)
 	if err != nil {
 		return fmt.Errorf("replica override: %w", err)

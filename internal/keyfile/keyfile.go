@@ -221,6 +221,9 @@ func parseKey(words []string) (k seal.Key, err error) {
 // Create writes a file with a new random key, which only this user can read, and returns the
 // key's ID. It does not replace a file.
 func Create(path string) (seal.ID, error) {
+	if path == "" {
+		return 0, errors.New("the path of the key file is empty: name a file")
+	}
 	var k seal.Key
 	rand.Read(k[:])
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)

@@ -64,6 +64,9 @@ type File struct {
 // Create retires earlier results and opens a file for new ones. Calling it before the work begins
 // reveals a wrong path at once.
 func Create(path string) (*File, error) {
+	if path == "" {
+		return nil, errors.New("the path for the results is empty: name a file")
+	}
 	if _, err := Retire(path); err != nil {
 		return nil, err
 	}
