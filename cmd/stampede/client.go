@@ -141,7 +141,7 @@ func (r *remote) outcome(verb string, err error) error {
 	err = fmt.Errorf("%s: %w", verb, daemon.Explain(r.address, err))
 	switch {
 	case errors.Is(err, daemon.ErrAbsent):
-		return exitError{fmt.Errorf("%w; %s", err, cmp.Or(otherDaemon(), cmp.Or(r.start, howToStart(r.address))+", or name its socket with --socket")), noDaemon}
+		return exitError{fmt.Errorf("%w; %s", err, cmp.Or(otherDaemon(), cmp.Or(r.start, howToStart(r.address))+", or name its socket with --socket; for an embedded processor, name its admin socket")), noDaemon}
 	case errors.Is(err, syscall.EACCES): // the daemon's own refusal names the setting
 		return exitError{fmt.Errorf("%w; %s", err, whoMayConnect(r.address)), notAllowed}
 	case errors.Is(err, evs.ErrTooLarge):

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -12,13 +13,14 @@ import (
 	"stampede/evs/admin"
 	"stampede/evs/replica"
 	"stampede/internal/daemon"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
 // startEmbedded is like startDaemons, but the processors have admin sockets.
-func startEmbedded(t *testing.T, n int) []*running {
+func startEmbedded(t *testing.T, n int, change ...func(*evs.Config)) []*running {
 	t.Helper()
-	all := startDaemons(t, n, daemon.ServerOptions{})
+	all := startDaemons(t, n, daemon.ServerOptions{}, change...)
 	for _, d := range all {
 		d.server.Close()
 		d.socket += "a"
@@ -43,7 +45,7 @@ func (d *running) embedReplica(t *testing.T, m replica.Machine, voters ...evs.Pr
 func TestAdminSocketAnswersWithoutMajority(t *testing.T) {
 	d := startEmbedded(t, 1)[0]
 	d.embedReplica(t, &counter{}, 1, 2, 3)
-	wantParts(t, d.prints(t, "status"), "embedded in ")
+	wantParts(t, d.prints(t, "status"), lastRelease+" embedded in ")
 	wantParts(t, d.run(t, "", "replica", "status", "kv", "--timeout", "5m").stdout, "answers no commands", " waits\n")
 }
 
@@ -95,4 +97,33 @@ func TestReplicaStopsDespiteStalledOperator(t *testing.T) {
 	if err := r.Wait(ctx); !errors.Is(err, replica.ErrStopped) {
 		t.Errorf("the replica ends with %v", err)
 	}
+}
+
+func TestKeyChangeAtAdminSocketWarnsOfAbsentVoter(t *testing.T) {
+	t.Parallel()
+	oldFile := filepath.Join(t.TempDir(), "old")
+	newFile := filepath.Join(t.TempDir(), "new")
+	oldKey := strings.TrimSpace(run(t, "keygen", oldFile).stdout)
+	newKey := strings.TrimSpace(run(t, "keygen", newFile).stdout)
+	ds := startEmbedded(t, 3, func(c *evs.Config) { c.KeyFile = oldFile })
+	var replicas []*replica.Replica
+	for _, d := range ds {
+		testenv.Must(t, d.processor.SetExpected(evs.Expected{}))
+		replicas = append(replicas, d.embedReplica(t, &counter{}, 1, 2, 3))
+		d.prints(t, "keys", "add", newFile)
+	}
+	count(t, replicas[0], "1")
+	if text := ds[0].prints(t, "keys", "use", oldKey, "--timeout", "5m"); text != "" {
+		t.Errorf("with all voters present: %q", text)
+	}
+	testenv.Must(t, ds[2].processor.Leave(testenv.Context(t)))
+	rig.Until(t, "processor 3 has left", func() bool { return ds[0].processor.Stats().Present == 2 })
+	wantParts(t, ds[0].prints(t, "keys", "use", newKey, "--timeout", "5m"), "warning: kv lacks voter 3:", "must have key "+newKey)
+	var changed daemon.ChangedKey
+	ds[0].object(t, &changed, "keys", "drop", oldKey, "--timeout", "5m")
+	wantParts(t, changed.Problem, "kv lacks voter 3:", "must have key "+newKey)
+}
+
+func TestStatusWithoutSocketNamesAdminSocket(t *testing.T) {
+	wantParts(t, run(t, "status", "--socket", filepath.Join(t.TempDir(), "none")).stderr, "admin socket")
 }

@@ -4,10 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/daemon/console"
 	"stampede/internal/keyfile"
@@ -136,7 +140,7 @@ func keysUseVerb() *cobra.Command {
 		Long: `Make all daemons of the cluster encrypt with a key, from the same place in the
 order of messages on, and wait until they do. If some daemon lacks the key,
 nothing changes, and the error names its processor. A warning names expected
-processors that are missing: they need the key before they start.`,
+processors and voters that are missing: they need the key before they start.`,
 		Example: `  stampede keys use 5fbf2c8a`,
 	})
 }
@@ -149,7 +153,7 @@ func keysDropVerb() *cobra.Command {
 encrypted with it is then refused. If some daemon still encrypts with the key,
 nothing changes, and the error names its processor. A daemon that is not in the
 configuration at the moment can come back only if it has the key in use: a
-warning names those that are expected.`,
+warning names those that are expected, or that vote in a service.`,
 		Example: `  stampede keys drop 0d1e77c3`,
 	})
 }
@@ -180,6 +184,9 @@ func keyVerb(name string, c *cobra.Command) *cobra.Command {
 		if err == nil {
 			err = json.Unmarshal(answer, &changed)
 		}
+		if err == nil && changed.Problem == "" {
+			changed.Problem = r.lockoutWarning(ctx)
+		}
 		if err == nil && r.json {
 			return r.object(changed)
 		}
@@ -187,4 +194,39 @@ func keyVerb(name string, c *cobra.Command) *cobra.Command {
 	})
 	r.withJSON(c.Flags(), "one JSON object")
 	return c
+}
+
+// lockoutWarning names the voters that have missed a change of the key, or returns "" if there are none. The processor
+// itself knows only who is expected, and programs that embed one seldom set that. The key has already changed, so a
+// failure to ask the replicas is only a warning, too.
+func (r *remote) lockoutWarning(ctx context.Context) string {
+	const unknown = "cannot tell whether a voter is missing, which would need the key in use: "
+	list, err := r.services(ctx)
+	if err != nil {
+		return unknown + err.Error()
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	keys, err := r.keys(ctx)
+	if err != nil {
+		return unknown + err.Error()
+	}
+	isPresent := func(id evs.ProcessorID) bool {
+		return slices.ContainsFunc(keys.Members, func(m evs.MemberKeys) bool { return m.Member.ID == id })
+	}
+	var missing []string
+	for _, name := range slices.Sorted(maps.Keys(list)) {
+		s, err := r.serviceStatus(ctx, list, name)
+		if err != nil || len(s.Replicas) == 0 {
+			missing = append(missing, name+" does not answer, and may lack a voter")
+		} else if absent := slices.DeleteFunc(s.Voters, isPresent); len(absent) > 0 {
+			missing = append(missing, name+" lacks voter "+words(absent))
+		}
+	}
+	if len(missing) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s: before a missing processor starts, its key file must have key %s, or it is locked out",
+		strings.Join(missing, "; "), keys.Members[0].Keys[0])
 }

@@ -7,10 +7,12 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+
+	"stampede/internal/daemon"
 )
 
-// lastRelease is the newest version in CHANGELOG.md. A release needs no git tag.
-const lastRelease = "0.10.0"
+// lastRelease is the newest version in CHANGELOG.md.
+const lastRelease = daemon.Release
 
 // tag is the version of a released program: go build -ldflags "-X main.tag=v1.2.3".
 var tag string
