@@ -199,13 +199,7 @@ func (p *plan) chooseInterface() (err error) {
 			return invalid("Bind", "%w", err)
 		}
 	case p.destination().IsValid() || own.IsValid() || onlyPort(p.Bind):
-		a, err := localAddressTo(p.anywhere())
-		if err == nil {
-			p.ifi, err = interfaceByAddress(a)
-		} else if p.ifi, err = p.onlyInterface(); err != nil {
-			err = fmt.Errorf("no route leads to %v, and %w", p.anywhere().Addr(), err)
-		}
-		if err != nil {
+		if p.ifi, err = p.interfaceTo(p.anywhere()); err != nil {
 			return invalid("Interface", "is not set: %w", err)
 		}
 	default:
@@ -213,6 +207,18 @@ func (p *plan) chooseInterface() (err error) {
 	}
 	p.loopback = p.ifi.Flags&net.FlagLoopback != 0
 	return p.checkInterface()
+}
+
+// interfaceTo returns the interface on the route to an address. Without a route, it returns the host's only one.
+func (p *plan) interfaceTo(to netip.AddrPort) (*net.Interface, error) {
+	if a, err := localAddressTo(to); err == nil {
+		return interfaceByAddress(a)
+	}
+	ifi, err := p.onlyInterface()
+	if err != nil {
+		return nil, fmt.Errorf("no route leads to %v, and %w", to.Addr(), err)
+	}
+	return ifi, nil
 }
 
 // checkInterface checks that the interface can be used.

@@ -70,6 +70,8 @@ type route struct {
 	linked           bool         // whether the socket is a link of a linkedSocket
 	addressElsewhere bool         // whether the socket's IP address belongs to another interface than Config.Interface
 	others           []netip.Addr // IP addresses of Config.Peers at Open, for the check whether rp_filter drops their datagrams; nil with several links
+
+	successors *successorFinder // nil for a link, which its linkedSocket opens again
 }
 
 // implementation is the part of a Socket that depends on its Kind. Only wait,
@@ -123,7 +125,7 @@ func openSocket(c Config) (*Socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.route = &route{addressElsewhere: !isOwn}
+	s.route = &route{addressElsewhere: !isOwn, successors: newSuccessorFinder(p)}
 	for _, a := range c.Peers {
 		s.route.others = append(s.route.others, a.Addr().Unmap())
 	}

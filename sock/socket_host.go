@@ -187,6 +187,9 @@ func (s *Socket) presentInterface(i *Info) (*net.Interface, error) {
 	case lost == nil && !s.route.addressElsewhere:
 		return holder, nil
 	case gone != nil:
+		if name, a, found := s.route.successors.find(); found && lost != nil {
+			return nil, fmt.Errorf("the interface %s is gone, and the new interface %s has the address %v: %w", i.Interface, name, a, ErrReopen)
+		}
 		return nil, fmt.Errorf("the interface %s is gone", i.Interface)
 	case lost == nil:
 		return named, nil
