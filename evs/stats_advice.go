@@ -54,7 +54,7 @@ func (s *Stats) advise(f *sock.Info, h hints) string {
 		if _, is := errors.AsType[*ipVersionError](h.lookupError); is {
 			return h.lookupError.Error()
 		}
-		return fmt.Sprintf("correct %s in peers, or the name server: this name cannot be looked up", h.unknownPeer)
+		return s.adviseUnknownPeer(h.unknownPeer)
 	}
 	if h.isNew {
 		return "wait a moment, because this processor has just started; then " + s.adviseStart(f, h)
@@ -63,6 +63,18 @@ func (s *Stats) advise(f *sock.Info, h hints) string {
 }
 
 func wasHeard(o OtherProcessor) bool { return !o.Present && !o.LastHeard.IsZero() }
+
+// adviseUnknownPeer says what to do if a peer's name does not resolve. A container has its name only while it runs, so
+// the settings are in doubt only if a missing processor was never heard.
+func (s *Stats) adviseUnknownPeer(name string) string {
+	who, _ := s.toStart()
+	heard := slices.DeleteFunc(s.Missing(), func(o OtherProcessor) bool { return !wasHeard(o) })
+	if len(heard) >= max(1, s.Expected-s.Present) {
+		return fmt.Sprintf("start %s; %s does not resolve now, which is normal for a stopped container: "+
+			"otherwise check the network and the name server", who, name)
+	}
+	return fmt.Sprintf("start %s, or correct %s in peers, or the name server: this name cannot be looked up", who, name)
+}
 
 // adviseMulticast says what to do if the multicast of a member does not arrive.
 func (s *Stats) adviseMulticast(f *sock.Info) string {

@@ -60,7 +60,7 @@ func (w *watcher) followName(ctx context.Context, name string, found func(*loop,
 		} else if _, is := errors.AsType[*ipVersionError](err); is && !failed {
 			w.log.warn("cannot use a peer's name", "peer", name, "error", err)
 		} else if !failed {
-			w.log.warn("cannot find a peer by its name: check the name and the name server; trying again", "peer", name, "error", err)
+			w.log.warn("cannot find a peer by its name: unless it is a stopped container, check the name and the name server; trying again", "peer", name, "error", err)
 		}
 		failed = err != nil
 

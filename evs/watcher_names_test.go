@@ -39,7 +39,7 @@ func init() {
 			case <-ctx.Done():
 				return nil, ctx.Err()
 			}
-		case !strings.HasSuffix(host, ".test"):
+		case !strings.HasSuffix(host, ".test") && host != "servfail":
 			return system(ctx, host, v6)
 		}
 		nameServer.mu.Lock()
@@ -48,8 +48,8 @@ func init() {
 		if a := slices.DeleteFunc(slices.Clone(nameServer.names[host]), otherVersion); len(a) > 0 {
 			return a, nil
 		}
-		if host == "servfail.test" {
-			return nil, &net.DNSError{Err: "server misbehaving", Name: host, IsTemporary: true}
+		if strings.HasPrefix(host, "servfail") || host == "refused.test" {
+			return nil, &net.DNSError{Err: "server misbehaving", Name: host, IsTemporary: host != "refused.test"}
 		}
 		return nil, &net.DNSError{Err: "no such host", Name: host, IsNotFound: true}
 	}
@@ -158,7 +158,7 @@ func TestAdviceNamesUnknownPeer(t *testing.T) {
 	c := configs(t, 1, unicast)[0]
 	c.PeerNames, c.Expect, c.StartTogether = []string{"new.test:1"}, evs.Expected{Count: 2}, false
 	p := open(t, []evs.Config{c})[0]
-	awaitAdvice(t, p, "correct new.test:1 in peers")
+	awaitAdvice(t, p, "start one more processor, or correct new.test:1 in peers")
 	setName("new.test", "::1")
 	awaitAdvice(t, p, "new.test has only IPv6 addresses")
 	setName("new.test", "127.0.0.1")
@@ -203,4 +203,17 @@ func TestContextEndsTheWaitForNameServers(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAdviceForStoppedContainerIsToStartIt(t *testing.T) {
+	testenv.Real(t)
+	testenv.NotShort(t)
+	t.Parallel()
+	setName("container.test", "127.0.0.1")
+	cs := configs(t, 2, unicast)
+	cs[0].PeerNames = []string{fmt.Sprint("container.test:", cs[1].Bind.Port())}
+	ps := open(t, cs)
+	setName("container.test")
+	must(t, ps[1].Leave(testContext(t)))
+	awaitAdvice(t, ps[0], "start processor 2; "+cs[0].PeerNames[0]+" does not resolve now")
 }
