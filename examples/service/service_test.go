@@ -4,6 +4,8 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log"
+	"strings"
 	"testing"
 )
 
@@ -23,5 +25,21 @@ func TestFlagsTakeHostNames(t *testing.T) {
 	flag.Set("peers", "no-port.test")
 	if _, _, err := s.connect(t.Context()); !errors.Is(err, errFlags) {
 		t.Errorf("a name without a port: %v", err)
+	}
+}
+
+func TestOnlyAnEmptyDataFlagCausesAWarning(t *testing.T) {
+	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
+	defer log.SetOutput(log.Writer())
+	for arg, want := range map[string]bool{"-data=": true, "-data=dir": false, "-detect=1s": false} {
+		flag.CommandLine = flag.NewFlagSet("kv", flag.PanicOnError)
+		s := New("kv")
+		flag.CommandLine.Parse([]string{arg})
+		var logged strings.Builder
+		log.SetOutput(&logged)
+		err := s.Run(nothing{}, nil) // It fails at once, because -id is missing.
+		if !errors.Is(err, errFlags) || strings.Contains(logged.String(), "only in memory") != want {
+			t.Errorf("%s: %v, and the log has %q", arg, err, &logged)
+		}
 	}
 }

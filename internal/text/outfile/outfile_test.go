@@ -66,3 +66,11 @@ func TestRedirectedOutput(t *testing.T) {
 		t.Errorf("%v, %q", err, read(log.Name()))
 	}
 }
+
+func TestEmptyPathIsRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	testenv.Must(t, os.WriteFile(".new", []byte("kept"), 0o600))
+	if err := WriteFile("", []byte("results")); err == nil || read(".new") != "kept" {
+		t.Errorf("%v, and the file .new has %q", err, read(".new"))
+	}
+}
