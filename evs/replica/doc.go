@@ -12,8 +12,10 @@
 //		c[string(name)]++
 //		return strconv.AppendInt(nil, c[string(name)], 10)
 //	}
-//	func (c counters) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(c) }
-//	func (c counters) Restore(r io.Reader) error  { clear(c); return json.NewDecoder(r).Decode(&c) }
+//	func (c counters) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(c) }
+//	func (c counters) Restore(r io.Reader) error  { clear(c); return gob.NewDecoder(r).Decode(&c) }
+//
+// Restore must give exactly the state of Snapshot. Package gob keeps any string, while JSON changes one that is not UTF-8.
 //
 // Each machine runs the same program with another id, here 1, 2 and 3:
 //

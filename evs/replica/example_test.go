@@ -2,7 +2,7 @@ package replica_test
 
 import (
 	"context"
-	"encoding/json"
+	"encoding/gob"
 	"fmt"
 	"io"
 	"log"
@@ -20,8 +20,8 @@ func (c counters) Apply(name []byte) []byte {
 	c[string(name)]++
 	return strconv.AppendInt(nil, c[string(name)], 10)
 }
-func (c counters) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(c) }
-func (c counters) Restore(r io.Reader) error  { clear(c); return json.NewDecoder(r).Decode(&c) }
+func (c counters) Snapshot(w io.Writer) error { return gob.NewEncoder(w).Encode(c) }
+func (c counters) Restore(r io.Reader) error  { clear(c); return gob.NewDecoder(r).Decode(&c) }
 
 // Three replicas, here in one program, count together.
 func Example() {

@@ -15,6 +15,7 @@ import (
 	"net/netip"
 	"os"
 	"strconv"
+	"unicode/utf8"
 
 	"stampede/evs"
 	"stampede/evs/replica"
@@ -35,6 +36,22 @@ func (c counters) Digest() (sum uint64) { // replicas compare it
 func (c counters) Snapshot(w io.Writer) error { return json.NewEncoder(w).Encode(c) }
 func (c counters) Restore(r io.Reader) error  { clear(c); return json.NewDecoder(r).Decode(&c) }
 
+func increment(r *replica.Replica) http.HandlerFunc {
+	return func(w http.ResponseWriter, q *http.Request) {
+		name := []byte(q.PathValue("name"))
+		if !utf8.Valid(name) { // The JSON snapshot would change such a name. For binary data, use encoding/gob.
+			http.Error(w, "the name must be UTF-8", http.StatusBadRequest)
+			return
+		}
+		count, err := r.Do(q.Context(), name)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		w.Write(append(count, '\n'))
+	}
+}
+
 func main() {
 	evs.EnableCrashNotice() // if this process dies, the others go on within milliseconds
 	if len(os.Args) != 2 {
@@ -47,18 +64,11 @@ func main() {
 	check(err)
 	h, err := p.Handle(evs.HandleOptions{})
 	check(err)
-	// Voters founds the service. With a Dir, drop the list after the founding; a service in memory keeps it.
+	// Voters bootstraps the service. With a Dir, drop the list afterwards; a service in memory keeps it.
 	r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}, Dir: "counters-" + os.Args[1]})
 	check(err)
 	check(p.Start(ctx))
-	http.HandleFunc("POST /{name}", func(w http.ResponseWriter, q *http.Request) {
-		count, err := r.Do(q.Context(), []byte(q.PathValue("name")))
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		w.Write(append(count, '\n'))
-	})
+	http.Handle("POST /{name}", increment(r))
 	http.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { replica.WriteMetrics(w, r) }) // for Prometheus
 	log.Fatal(http.ListenAndServe("localhost:"+strconv.FormatUint(8000+id, 10), nil))
 }

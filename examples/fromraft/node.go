@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"time"
+	"unicode/utf8"
 
 	"stampede/evs"
 	"stampede/evs/replica"
@@ -15,7 +16,10 @@ import (
 
 const serviceName = "store"
 
-var errExists = errors.New("the key exists")
+var (
+	errExists  = errors.New("the key exists")
+	errNotText = errors.New("keys and values must be UTF-8: encode binary data, for example as base64")
+)
 
 // A node is the store on one host.
 type node struct {
@@ -73,6 +77,9 @@ func (n *node) close(ctx context.Context) error {
 
 // create gives a key a value, or returns errExists.
 func (n *node) create(ctx context.Context, key, value string) error {
+	if !utf8.ValidString(key) || !utf8.ValidString(value) {
+		return errNotText // JSON would silently change them.
+	}
 	data, err := json.Marshal(command{key, value})
 	if err != nil {
 		return err

@@ -9,7 +9,7 @@ import (
 	"io"
 )
 
-// A command gives a key a value, unless the key has one.
+// A command gives a key a value, unless the key has one. JSON keeps only UTF-8, so create refuses other strings.
 type command struct{ Key, Value string }
 
 // These are the results of a command.

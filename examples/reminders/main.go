@@ -72,7 +72,7 @@ func (m *reminders) Restore(in io.Reader) error {
 func serve(ctx context.Context, id int) error {
 	p := must(evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.6:5500")}))
 	h := must(p.Handle(evs.HandleOptions{}))
-	// Voters founds the service. With a Dir, drop the list after the founding; a service in memory keeps it.
+	// Voters bootstraps the service. With a Dir, drop the list afterwards; a service in memory keeps it.
 	r := must(replica.Open(ctx, h, &reminders{byTopic: map[uint64]reminder{}}, replica.Options{
 		Name: "reminders", Voters: []evs.ProcessorID{1, 2, 3}, Dir: fmt.Sprint("reminders-", id), MinVersion: 1, MaxVersion: 1,
 	}))

@@ -45,22 +45,24 @@ const example = "examples/hello/main.go"
 
 // An excerpt cannot be compiled, so it is checked against the program that it comes from.
 func TestDocumentsQuoteTheExamples(t *testing.T) {
-	for document, path := range map[string]string{
-		"README.md":        example,
-		"docs/services.md": "examples/reminders/main.go",
-		"docs/latency.md":  "examples/echo/main.go",
+	for document, paths := range map[string][]string{
+		"README.md":        {example},
+		"docs/services.md": {"examples/reminders/main.go", "evs/replica/example_snapshot_test.go"},
+		"docs/latency.md":  {"examples/echo/main.go"},
 	} {
-		program, err := os.ReadFile(root + path)
-		testenv.Must(t, err)
 		excerpts := blocks(t, document, "go")
-		if len(excerpts) != 1 {
-			t.Fatalf("%s has %d blocks of Go, want 1", document, len(excerpts))
+		if len(excerpts) != len(paths) {
+			t.Fatalf("%s has %d blocks of Go, want %d", document, len(excerpts), len(paths))
 		}
-		rest := string(program)
-		for line := range strings.Lines(excerpts[0]) {
-			var found bool
-			if _, rest, found = strings.Cut(rest, strings.TrimSpace(line)); !found {
-				t.Fatalf("%s quotes %q, which %s does not have at that place", document, line, path)
+		for i, path := range paths {
+			program, err := os.ReadFile(root + path)
+			testenv.Must(t, err)
+			rest := string(program)
+			for line := range strings.Lines(excerpts[i]) {
+				var found bool
+				if _, rest, found = strings.Cut(rest, strings.TrimSpace(line)); !found {
+					t.Fatalf("%s quotes %q, which %s does not have at that place", document, line, path)
+				}
 			}
 		}
 	}
