@@ -3,6 +3,8 @@
 #	podman load --input dist/stampede-*-amd64.image.tar
 #	podman run --user 65532 stampede bench
 #
+# `make image` builds it for the local Docker instead, and needs no packaging tools.
+#
 # Any user can run it. The default is root, because only root can use a volume at /run/stampede that a container
 # without --user has made.
 FROM scratch

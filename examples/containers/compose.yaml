@@ -1,13 +1,15 @@
 # A cluster of three Stampede daemons on one machine, for trying and for tests of your programs. In a clone of the
-# repository, make the image:
+# repository, make the image, which needs Go, make and Docker:
 #
-#	make release
-#	docker load --input dist/stampede-*-amd64.image.tar
+#	make image
 #
 # Then, in the directory of this file:
 #
 #	docker compose up --detach --wait
 #	docker compose exec node1 stampede status
+#	docker compose down --volumes
+#
+# With docker-compose 1.29, as in Debian 12, leave out --wait and the next line.
 name: stampede
 
 x-daemon: &daemon

@@ -36,13 +36,23 @@ type manifest struct {
 	configMaps map[string]string // what the operator has created, by "name/key"
 }
 
-// read decodes the manifest. Names that Kubernetes does not know are errors.
+// optionalLine matches the beginning of a line that users may uncomment. Prose has exactly one space after the sign.
+var optionalLine = regexp.MustCompile(`(?m)^( +)#(\S|  )`)
+
+// read decodes the manifest with all its optional parts.
 func read(t *testing.T) *manifest {
 	t.Helper()
 	text, err := os.ReadFile("kubernetes.yaml")
 	testenv.Must(t, err)
-	text = bytes.ReplaceAll(text, []byte("      #- "), []byte("      - ")) // the example of a replica
-	text = bytes.ReplaceAll(text, []byte("      #  "), []byte("        "))
+	for optionalLine.Match(text) {
+		text = optionalLine.ReplaceAll(text, []byte("$1$2"))
+	}
+	return decode(t, text)
+}
+
+// decode decodes a manifest. Names that Kubernetes does not know are errors.
+func decode(t *testing.T, text []byte) *manifest {
+	t.Helper()
 	documents := bytes.Split(text, []byte("\n---\n"))
 	m := &manifest{text: text}
 	objects := []any{&m.service, &m.budget, &m.set}
@@ -80,6 +90,41 @@ func TestManifest(t *testing.T) {
 	}
 }
 
+func TestContainersAreTaggedRestrictedAndRequestCPU(t *testing.T) {
+	spec := read(t).set.Spec.Template.Spec
+	if s := spec.SecurityContext; s.SeccompProfile == nil || s.SeccompProfile.Type != core.SeccompProfileTypeRuntimeDefault || !*s.RunAsNonRoot {
+		t.Errorf("a restricted namespace refuses the pods: %v", s)
+	}
+	for _, c := range spec.Containers {
+		if s := c.SecurityContext; s == nil || *s.AllowPrivilegeEscalation || !slices.Contains(s.Capabilities.Drop, "ALL") {
+			t.Errorf("a restricted namespace refuses %s: %v", c.Name, s)
+		}
+		if _, tag, _ := strings.Cut(c.Image, ":"); tag == "" || tag == "latest" {
+			t.Errorf("an update would not replace the image %s", c.Image)
+		}
+		if c.Resources.Requests.Cpu().IsZero() || !c.Resources.Limits.Cpu().IsZero() {
+			t.Errorf("%s needs a CPU request and no limit: %v", c.Name, c.Resources)
+		}
+	}
+}
+
+// Kubernetes refuses an update that adds claims, so they must be optional.
+func TestVolumesAreOfferedButNotImposed(t *testing.T) {
+	text, err := os.ReadFile("kubernetes.yaml")
+	testenv.Must(t, err)
+	for want, m := range []*manifest{decode(t, text), read(t)} {
+		if got := len(m.set.Spec.VolumeClaimTemplates); got != want {
+			t.Errorf("%d claims, want %d", got, want)
+		}
+		for _, c := range m.set.Spec.Template.Spec.Containers {
+			mounts := slices.ContainsFunc(c.VolumeMounts, func(v core.VolumeMount) bool { return v.Name == "data" })
+			if mounts != (want > 0) {
+				t.Errorf("with %d claims, %s mounts %v", want, c.Name, c.VolumeMounts)
+			}
+		}
+	}
+}
+
 // pod is a running pod with one container.
 type pod struct {
 	*container
@@ -111,14 +156,18 @@ func (m *manifest) startPod(t *testing.T, c *container, ordinal int, secret map[
 		}
 		c.env = append(c.env, e.Name+"="+value)
 	}
+	volumes := slices.Clone(spec.Volumes)
+	for _, claim := range m.set.Spec.VolumeClaimTemplates {
+		volumes = append(volumes, core.Volume{Name: claim.Name})
+	}
 	for _, mount := range p.spec.VolumeMounts {
-		i := slices.IndexFunc(spec.Volumes, func(v core.Volume) bool { return v.Name == mount.Name })
+		i := slices.IndexFunc(volumes, func(v core.Volume) bool { return v.Name == mount.Name })
 		if i < 0 {
 			t.Fatalf("there is no volume %s", mount.Name)
 		}
 		dir := c.mkdir(t, mount.MountPath, 0o777|os.ModeSetgid)
 		testenv.Must(t, os.Chown(dir, 0, group))
-		if v := spec.Volumes[i]; v.Secret != nil {
+		if v := volumes[i]; v.Secret != nil {
 			for name, text := range secret {
 				path := filepath.Join(dir, name)
 				testenv.Must(t, os.WriteFile(path, text, os.FileMode(*v.Secret.DefaultMode)))
