@@ -96,6 +96,9 @@ func (s *biasedService) wantDispute(ids ...int) {
 		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no majority of the voters agrees") {
 			s.t.Fatalf("a command at replica %d gets %v", id, err)
 		}
+		if !strings.Contains(err.Error(), "Restore of a Snapshot") {
+			s.t.Errorf("the error does not name an unfaithful snapshot as a cause: %v", err)
+		}
 		var page strings.Builder
 		replica.WriteMetrics(&page, s.rs[id])
 		want := fmt.Sprintf(`differing_voters{service="c",processor="%d"} %d`, id, len(ids)-1)

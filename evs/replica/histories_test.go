@@ -18,11 +18,12 @@ import (
 )
 
 // importAt begins a history with a state at one processor.
-func importAt(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, state string, o replica.Options) *replica.Replica {
+func importAt(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, state counters, o replica.Options) *replica.Replica {
 	t.Helper()
-	var backup bytes.Buffer
+	var snapshot, backup bytes.Buffer
+	testenv.Must(t, state.Snapshot(&snapshot))
 	o.Dir = t.TempDir()
-	testenv.Must(t, replica.NewBackup(&backup, "counters", strings.NewReader(state), int64(len(state))))
+	testenv.Must(t, replica.NewBackup(&backup, "counters", bytes.NewReader(snapshot.Bytes()), int64(snapshot.Len())))
 	testenv.Must(t, replica.RestoreBackup(&backup, o.Dir, "counters", id))
 	return openAt(t, c, id, o)
 }
@@ -48,9 +49,9 @@ func wantWaiting(t *testing.T, r *replica.Replica, reason string) {
 
 func TestImportsOfTheSameDataPauseUntilOneIsLeft(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		one := importAt(t, c, 1, `{"a":5}`, replica.Options{})
+		one := importAt(t, c, 1, counters{"a": 5}, replica.Options{})
 		defer one.Close()
-		two := importAt(t, c, 2, `{"a":5}`, replica.Options{NoWait: true})
+		two := importAt(t, c, 2, counters{"a": 5}, replica.Options{NoWait: true})
 		defer two.Close()
 		time.Sleep(2 * time.Second)
 		wantWaiting(t, one, "keep their directories")
@@ -69,9 +70,9 @@ func TestImportsOfTheSameDataPauseUntilOneIsLeft(t *testing.T) {
 func TestImportsOfDifferentDataRunAndNameEachOther(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var log, metrics strings.Builder
-		one := importAt(t, c, 1, `{"a":5}`, replica.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		one := importAt(t, c, 1, counters{"a": 5}, replica.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
 		defer one.Close()
-		two := importAt(t, c, 2, `{"a":7}`, replica.Options{})
+		two := importAt(t, c, 2, counters{"a": 7}, replica.Options{})
 		defer two.Close()
 		time.Sleep(5 * time.Second)
 		countA(t, one, "6")

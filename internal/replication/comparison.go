@@ -180,6 +180,7 @@ func (c *comparison) distrust() string {
 		what = "the state here is not that"
 	}
 	return fmt.Sprintf("%s of processors %s, at entry %d or before, and no majority of the voters agrees: "+
-		"keep the directories, and start the voters that are down, or a corrected program",
+		"keep the directories, and start the voters that are down, or a corrected program; "+
+		"Apply may not be deterministic, or Restore of a Snapshot may give another state",
 		what, list(c.differing()), c.dispute())
 }
