@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"strings"
+	"regexp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -35,13 +35,14 @@ func TestPortBackupWaitsOnlyForAReplicaThatAnswers(t *testing.T) {
 	}
 	firstFrame := len(port.AppendData(nil, []byte("data")))
 	failure := (&port.Error{Code: port.Unavailable, Text: "the disk hangs"}).Append(nil)
+	const afterRetries = `within 1\ds` // The client pauses for random times, and the help promises 20 s.
 	for name, c := range map[string]struct {
 		serve func(net.Conn)
-		says  string
+		says  string // a regular expression
 	}{
 		"slow":               {serve: answerAfter(9*time.Minute, backup), says: "<nil>"},
-		"wrong address":      {says: "within 10s"},
-		"silent":             {serve: func(net.Conn) {}, says: "within 10s"},
+		"wrong address":      {says: afterRetries},
+		"silent":             {serve: func(net.Conn) {}, says: afterRetries},
 		"silent later":       {serve: answerAfter(time.Minute, nil), says: "within 1m5s"},
 		"only heartbeats":    {serve: answerAfter(time.Hour, backup), says: "within 10m0s"},
 		"ends after a frame": {serve: closeAfter(firstFrame), says: "the output has paused"},
@@ -58,7 +59,7 @@ func TestPortBackupWaitsOnlyForAReplicaThatAnswers(t *testing.T) {
 				go c.serve(far)
 				return near, nil
 			}
-			if err := backUpPort(t.Context(), io.Discard, "replica:1", nil, dial); !strings.Contains(fmt.Sprint(err), c.says) {
+			if err := backUpPort(t.Context(), io.Discard, "replica:1", nil, dial); !regexp.MustCompile(c.says).MatchString(fmt.Sprint(err)) {
 				t.Errorf("%s: %v", name, err)
 			}
 			time.Sleep(time.Minute) // for the replica to notice the end
