@@ -87,7 +87,7 @@ func TestAllMembersMeasureTheRoundTrip(t *testing.T) {
 	w.fault.delay = 10_000_000 // a way takes half of it, or a little more
 	w.run(500_000_000, nil)
 	for _, n := range w.nodes {
-		if d := n.s.rtt.smoothed; d < 8_000_000 {
+		if d := n.s.rtt.Mean(); d < 8_000_000 {
 			t.Errorf("member %d has measured a round trip of %d µs", n.i, d/1000)
 		}
 	}
@@ -113,7 +113,7 @@ func newAcks(n int) *acks {
 		rtt: newTiming(w), counters: w.counters,
 	}
 	a.cfg.Window = 40 * n
-	a.flow = a.newFlow(0)
+	a.flow = a.newFlow(0, newTiming(w).Stats)
 	a.init(0)
 	return a
 }

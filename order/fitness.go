@@ -33,7 +33,7 @@ func (s *Session) sampleFitness(now int64) {
 		m := &s.members[i]
 		s.rolePaths = append(s.rolePaths, role.Path{
 			Candidate: s.stamper.isCandidate(i),
-			LeastTrip: m.leastTrip.get(), UsualTrip: max(m.leastTrip.get(), m.lastTrips.median()),
+			LeastTrip: s.rtt.RecentMin(i), UsualTrip: max(s.rtt.RecentMin(i), s.rtt.Median(i)),
 			LostFrom: uint32(m.lost), SentFrom: uint32(s.streams[i].high),
 			LostTo: uint32(m.missed), SentTo: uint32(s.sender.next - 1),
 		})

@@ -1,6 +1,9 @@
 package order
 
-import "stampede/internal/protocol/flow"
+import (
+	"stampede/internal/protocol/flow"
+	"stampede/internal/protocol/rtt"
+)
 
 // laggards finds the members that hold the senders back for long, so that an operator can be told. Senders also wait in
 // a healthy flood, but then no member stays far behind the majority. In a large group only the sequencer can tell.
@@ -96,7 +99,7 @@ func (l *laggards) sample(now int64) {
 // usualLag returns by how many ns a healthy member can seem to be behind the majority, which includes this processor.
 func (l *laggards) usualLag(now int64) int64 {
 	lag := hostLag + min(4*l.flow.State(now).Delay, 4*hostLag)
-	if trip := l.marks.members[l.acks.walk.sequencer].leastTrip.get(); trip != never {
+	if trip := l.acks.rtt.RecentMin(l.acks.walk.sequencer); trip != rtt.Unknown {
 		lag += trip
 	}
 	return lag

@@ -1,6 +1,9 @@
 package order
 
-import "stampede/internal/protocol/flow"
+import (
+	"stampede/internal/protocol/flow"
+	"stampede/internal/protocol/rtt"
+)
 
 // lossCounter counts the losses of this processor for congestion control.
 type lossCounter struct {
@@ -9,7 +12,7 @@ type lossCounter struct {
 }
 
 // count counts the datagrams of a stream whose grace period has ended since the last call. trip is the shortest round
-// trip to their sender, or never.
+// trip to their sender, or rtt.Unknown.
 func (l *lossCounter) count(now int64, st *stream, trip int64) {
 	inGap := false
 	for st.judged = min(max(st.judged, st.prefix), st.high); st.judged < st.high; st.judged++ {
@@ -20,7 +23,7 @@ func (l *lossCounter) count(now int64, st *stream, trip int64) {
 			continue
 		case sl.tries == 0 && sl.requestAt > now:
 			return
-		case trip != never:
+		case trip != rtt.Unknown:
 			sl.repairedAt = now + trip/2
 		}
 		if l.reordered > 0 {

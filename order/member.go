@@ -19,12 +19,9 @@ type member struct {
 	creditReminder   creditReminder
 	stableRepeatedAt int64 // time (ns) at which this processor last acknowledged again because the member did not know that a SAFE message is stable
 
-	rtt       roundTrip
-	leastTrip leastTrip
-	lastTrips lastTrips
-	lost      uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
-	missed    uint64 // the same for this processor's datagrams that the member requested
-	lag       lag
+	lost   uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
+	missed uint64 // the same for this processor's datagrams that the member requested
+	lag    lag
 
 	repairs repairBudget
 	path    path // what is known of the network path from the member to this processor

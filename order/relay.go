@@ -34,7 +34,7 @@ func (r *requests) requestRelay(now int64, out *batch.SendBatch) {
 		y.position = w.aru + 1
 		y.at = now + r.timers.Grace
 		if y.lastAt == 0 || now-y.lastAt > relayMemory {
-			y.at += max(r.timers.Retry, 2*r.members[w.sequencer].rtt.smoothed)
+			y.at += max(r.timers.Retry, 2*r.rtt.Smoothed(w.sequencer))
 		}
 	}
 	if now < y.at {

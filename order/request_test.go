@@ -6,16 +6,19 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/rtt"
 	"stampede/wire"
 )
 
 // newTiming returns the timing of a processor that has measured a round trip of 1 ms.
-func newTiming(w *walk) *timing { return &timing{setup: w.setup, roundTrip: roundTrip{1_000_000}} }
+func newTiming(w *walk) *timing {
+	return &timing{setup: w.setup, Stats: rtt.New(len(w.ids), 1_000_000, false)}
+}
 
 func newRequests(w *walk) *requests {
 	r := &requests{
 		setup: w.setup, members: w.audit.members, streams: w.streams, walk: w, sender: newSender(w), rtt: newTiming(w),
-		flow: w.newFlow(0), audit: w.audit, counters: w.counters, next: never,
+		flow: w.newFlow(0, newTiming(w).Stats), audit: w.audit, counters: w.counters, next: never,
 	}
 	r.losses.Losses = &r.flow.Traffic.Losses
 	return r

@@ -22,7 +22,7 @@ type schedule struct {
 // conditions is what a schedule must know about the network and the session. Times are in ns.
 type conditions struct {
 	timing          *timing
-	least, smoothed int64 // round trips to the sender of the stream
+	least, smoothed int64 // the RecentMin and Smoothed round trips to the sender of the stream
 	minTimeout      int64
 	maxWindow       int
 	streams         int  // number of streams that have a gap

@@ -1,6 +1,10 @@
 package order
 
-import "testing"
+import (
+	"testing"
+
+	"stampede/internal/protocol/rtt"
+)
 
 const (
 	us = 1000
@@ -10,8 +14,8 @@ const (
 // inRack returns the conditions of the only stream with a gap, at a round trip of 0.1 ms.
 func inRack() *conditions {
 	t := newTiming(newWalk(3))
-	t.smoothed = 100 * us
-	return &conditions{timing: t, least: t.smoothed, smoothed: t.smoothed, maxWindow: 1000, streams: 1}
+	t.Stats = rtt.New(1, 100*us, false)
+	return &conditions{timing: t, least: t.Mean(), smoothed: t.Mean(), maxWindow: 1000, streams: 1}
 }
 
 func TestInitialWindowFitsThePath(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/rtt"
 	"stampede/wire"
 )
 
@@ -81,7 +82,7 @@ func TestCredit(t *testing.T) {
 		sn.stableMark.advanceTo(c.stable, &sn)
 		sn.majorityMark = sn.stableMark
 		sn.releasedMark.advanceTo(c.released, &sn)
-		s := Session{sender: sn, walk: walk{setup: sn.setup}, flow: sn.newFlow(0)}
+		s := Session{sender: sn, walk: walk{setup: sn.setup}, flow: sn.newFlow(0, rtt.New(len(sn.ids), sn.timers.RoundTrip, false))}
 		if got := s.credit(); got != c.credit {
 			t.Errorf("%+v: credit %d", c, got)
 		}

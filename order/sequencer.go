@@ -28,6 +28,7 @@ type stamper struct {
 	walk     *walk
 	sender   *sender
 	flow     *flow.Control
+	rtt      *timing
 	counters *Counters
 
 	stamped     []uint64 // at the sequencer only: for each sender, the sequence number of its last datagram that was ordered (stamped)

@@ -3,10 +3,11 @@ package flow
 import (
 	"math"
 
+	"stampede/internal/protocol/rtt"
 	"stampede/wire"
 )
 
-// never is the time of a timer that is not set, and a round trip that was not measured.
+// never is the time of a timer that is not set.
 const never = math.MaxInt64
 
 // Config describes a configuration.
@@ -57,20 +58,19 @@ type Control struct {
 	waits    waits
 }
 
-// cluster is what all parts of a Control know of the configuration. Only Control changes it.
+// cluster is what all parts of a Control know of the configuration. They only read it.
 type cluster struct {
-	cfg        Config
-	rtt        int64   // smoothed round trip to all members
-	leastTrips []int64 // shortest recent round trip to each member; 0 = unknown
+	cfg Config
+	rtt *rtt.Stats
 }
 
 // reaction returns the shortest interval between two reactions to an overload, so that the first can show its effect.
-func (c *cluster) reaction() int64 { return max(c.rtt, c.cfg.Retry) }
+func (c *cluster) reaction() int64 { return max(c.rtt.Mean(), c.cfg.Retry) }
 
-// New returns the Control of a configuration that begins now. rtt is the round trip to assume until one is measured.
-func New(cfg Config, now, rtt int64) *Control {
+// New returns the Control of a configuration that begins now. The caller keeps trips current.
+func New(cfg Config, now int64, trips *rtt.Stats) *Control {
 	n := len(cfg.Members)
-	c := &Control{cluster: cluster{cfg: cfg, rtt: rtt, leastTrips: make([]int64, n)}}
+	c := &Control{cluster: cluster{cfg: cfg, rtt: trips}}
 	c.window = window{cluster: &c.cluster, senders: make([]sender, n), scale: fullScale}
 	c.prober = prober{
 		cluster: &c.cluster, window: &c.window, traffic: &c.Traffic, answers: make([]answer, n), controller: newController(n, cfg.Window),
@@ -114,13 +114,9 @@ func (c *Control) NoteBacklog(now int64, member, backlog int) {
 	c.window.noteBacklog(now, member, backlog)
 }
 
-// NoteRoundTrip notes a round trip to a member, which includes waiting for a CPU, the shortest recent one to that
-// member, and the smoothed one to all members.
-func (c *Control) NoteRoundTrip(member int, trip, least, smoothed int64) {
-	c.rtt = smoothed
-	if least != never {
-		c.leastTrips[member] = least
-	}
+// NoteRoundTrip notes a sample of the round trip to a member. It includes waiting for a CPU, so it is an upper bound
+// for the round trip through the network.
+func (c *Control) NoteRoundTrip(member int, trip int64) {
 	c.prober.controller.noteBound(member, trip)
 }
 

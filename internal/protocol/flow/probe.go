@@ -159,10 +159,10 @@ func (p *prober) isOver(r round) bool {
 		return false
 	case p.cfg.Large && r.nanos < int64(len(p.answers))*answerSpacing:
 		return false
-	case p.missing > 0 && r.nanos < 2*p.rtt:
+	case p.missing > 0 && r.nanos < 2*p.rtt.Mean():
 		return false
 	}
-	return r.datagrams >= max(probeAbove, datagramsPerAnswer*len(p.answers)) || r.nanos > max(p.cfg.Heartbeat, 2*p.rtt)
+	return r.datagrams >= max(probeAbove, datagramsPerAnswer*len(p.answers)) || r.nanos > max(p.cfg.Heartbeat, 2*p.rtt.Mean())
 }
 
 // handleAck reads the probe or the answer in an Ack of member i.

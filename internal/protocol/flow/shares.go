@@ -32,7 +32,7 @@ func (w *window) review(now int64) (announce bool) {
 	if now < w.nextReview {
 		return false
 	}
-	w.nextReview = now + max(w.rtt, w.cfg.Ack)
+	w.nextReview = now + max(w.rtt.Mean(), w.cfg.Ack)
 	w.grow(now)
 	return w.divide(now) || now >= w.announcedAt+w.cfg.Heartbeat
 }
@@ -80,7 +80,7 @@ func (w *window) spare(now int64, m *sender, base int, equal float64) float64 {
 	if !m.isActive(now) || now < m.waitsUntil {
 		return 0
 	}
-	needed := max(float64(base), m.rate*float64(steadyTrips*w.rtt))
+	needed := max(float64(base), m.rate*float64(steadyTrips*w.rtt.Mean()))
 	return max(equal-needed, 0)
 }
 

@@ -1,7 +1,5 @@
 package flow
 
-import "slices"
-
 // slowStart raises this processor's data in flight only as the network proves to carry it. On a slow link, the full
 // shares of all senders would overflow the ports for longer than the failure timeout, and before the sequencer has
 // measured anything. Unlike in TCP, it does not restart after an idle period. It counts bytes, because short datagrams
@@ -61,20 +59,20 @@ func (s *slowStart) mayGrow(now int64) bool {
 // queues reports whether data takes so long to arrive that twice as much would delay heartbeats.
 func (s *slowStart) queues(lag int64) bool {
 	near := 0 // members whose distance does not explain the lag
-	for _, trip := range s.leastTrips {
-		if lag > trip*3/2+maxStartDelay {
+	for i := range s.cfg.Members {
+		if lag > s.rtt.ConfirmedMin(i)*3/2+maxStartDelay {
 			near++
 		}
 	}
-	return near > len(s.leastTrips)/2 || s.rtt > 2*slices.Max(s.leastTrips)+maxStartDelay
+	return near > len(s.cfg.Members)/2 || s.rtt.Mean() > 2*s.rtt.Farthest()+maxStartDelay
 }
 
 // allowForDistance raises the window to this processor's part of the bandwidth-delay product at 1 Gbit/s, because slow
 // start takes long on a long path. It must be called before this processor's data lengthens the round trips.
 func (s *slowStart) allowForDistance(sent uint64) {
-	for i, trip := range s.leastTrips {
-		if trip != 0 {
-			s.window = max(s.window, int(min(trip/gigabitDatagram, 1<<20))/len(s.leastTrips))
+	for i := range s.cfg.Members {
+		if trip := s.rtt.ConfirmedMin(i); trip != 0 {
+			s.window = max(s.window, int(min(trip/gigabitDatagram, 1<<20))/len(s.cfg.Members))
 		} else if i != s.cfg.Self {
 			s.unmeasured = sent
 		}
