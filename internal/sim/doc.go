@@ -78,9 +78,9 @@
 //	                            rate N queue N (kbit/s and bytes of each receiver's port)
 //	                            excess queued|policed, burst D (of each loss)
 //	path A>B … QUALITY …        of single paths; A-B means both directions. Also called link
-//	port IDS rate N [queue N] [multicast N] [downloads N] [uploads N]
-//	                            kbit/s of its card and its port, bytes of the port's queue, kbit/s of
-//	                            multicast to it, and TCP streams that share the port or the card
+//	port IDS rate N [queue N] [packets N] [multicast N] [downloads N] [uploads N]
+//	                            kbit/s of its card and its port, bytes of the port's queue, packets/s that
+//	                            it can send, kbit/s of multicast to it, and TCP streams that share the port or the card
 //	cut A>B …, restore A>B …
 //	partition IDS | IDS …       processors that are not named are on the first side
 //	unplug IDS, plug IDS        their cables
@@ -157,6 +157,7 @@
 // (multicast comes back to its sender); ring off|on (the protocol can keep the memory of
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);
 // notice off|on (each crash sends a crash notice; with "drop leave to IDS", some or all miss it);
+// congestion on|off (whether congestion control runs);
 // poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
 // intervals resting|fixed (with detect 1s or more, idle processors send fewer heartbeats, or not);
 // timestamps pass|arrival (the time that a received datagram bears); incarnations local|wall (their clock);

@@ -23,6 +23,7 @@ type port struct {
 type capacity struct {
 	Rate      int `after:"rate" range:"1..1000000000"`       // in kbit/s, with the headers of IP and Ethernet
 	Queue     int `option:"queue" range:"1..1000000000"`     // in bytes
+	Packets   int `option:"packets" range:"1..1000000000"`   // packets that the node can send in a second; the excess waits, as in a cloud
 	Multicast int `option:"multicast" range:"1..1000000000"` // kbit/s above which the switch drops multicast to the node
 	Downloads int `option:"downloads" range:"0..16"`         // TCP streams to the node
 	Uploads   int `option:"uploads" range:"0..16"`
@@ -77,7 +78,11 @@ func (p *port) heal() {
 // send queues a datagram at the card. None is dropped, because the socket's send buffer holds more than a window.
 func (p *port) send(now int64, bytes int) netmodel.Fate {
 	card := netmodel.Line{Rate: cmp.Or(p.line().Rate, math.Inf(1))} // when a limit has ended, nothing overtakes the queue
-	return p.out.Offer(now, card, bytes+netmodel.Overhead)
+	bytes += netmodel.Overhead
+	if p.Packets > 0 {
+		card.Rate = min(card.Rate, 8*float64(bytes)*float64(p.Packets))
+	}
+	return p.out.Offer(now, card, bytes)
 }
 
 // lineTo returns the line of a receiver's port, and the bytes that it adds to a datagram. The rate of a path's quality

@@ -16,6 +16,7 @@ type settings struct {
 	Unicast    bool       `option:"transport" choice:"multicast unicast"`
 	Listed     bool       `option:"formation" choice:"open listed"`     // whether the first configuration waits for all processors of the script
 	Fixed      bool       `option:"sequencer" choice:"following fixed"` // whether the sequencer's role stays in place instead of moving to the heaviest sender
+	NoControl  bool       `option:"congestion" choice:"on off"`         // whether congestion control is off, as with fixed-window
 	Echo       bool       `option:"echo" choice:"off on"`               // whether multicast loops back to its sender
 	Ring       bool       `option:"ring" choice:"off on"`               // whether the protocol may retain received datagrams in place instead of copying them
 	Seal       bool       `option:"seal" choice:"off on"`               // whether datagrams are encrypted

@@ -12,6 +12,7 @@ import (
 
 const (
 	meterFile    = "internal/sim/meter.go"
+	portsFile    = "internal/sim/ports.go"
 	simulateFile = "internal/sim/search/simulate/main.go"
 )
 
@@ -27,7 +28,8 @@ func (b builder) buildTree(ctx context.Context) (string, error) {
 }
 
 // buildRevision returns the path of the program for a git revision. The revision keeps its own simulator, which knows how
-// to drive its protocol, but gets meterFile from the working tree, so that both programs measure in the same way.
+// to drive its protocol, but gets meterFile and portsFile from the working tree, so that both programs measure in the same
+// way and on the same links.
 func (b builder) buildRevision(ctx context.Context, revision string) (string, error) {
 	archive, err := b.run(ctx, b.root, nil, "git", "archive", "--end-of-options", revision)
 	if err != nil {
@@ -43,14 +45,14 @@ func (b builder) buildRevision(ctx context.Context, revision string) (string, er
 	if _, err := os.Stat(filepath.Join(source, meterFile)); err != nil {
 		return "", fmt.Errorf("%s cannot run situations, because its simulator measures no speed: name 0.7.0 (bf003f62) or a later revision", revision)
 	}
-	for _, name := range []string{meterFile, simulateFile} {
+	for _, name := range []string{meterFile, portsFile, simulateFile} {
 		if err := copyFile(filepath.Join(source, name), filepath.Join(b.root, name)); err != nil {
 			return "", err
 		}
 	}
 	program, err := b.compile(ctx, source, "revision")
 	if err != nil {
-		return "", fmt.Errorf("%s does not compile with the present %s: %w", revision, meterFile, err)
+		return "", fmt.Errorf("%s does not compile with the present %s and %s: %w", revision, meterFile, portsFile, err)
 	}
 	return program, nil
 }

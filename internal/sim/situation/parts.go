@@ -20,6 +20,7 @@ import (
 //	LINK               the rate and the queue of the cluster's ports
 //	QUEUE              the bytes of such a queue
 //	BUFFER             the same, but at most those of a slow switch
+//	PACKETS            the limit on a host's packets, if there is one
 //	JUMBO              the commands that give LAST an MTU of 9000
 type part struct {
 	setup     string // commands before the hosts start
@@ -45,6 +46,7 @@ type part struct {
 	trip      time.Duration // longest round trip between hosts, if the name sets one
 	mbit      float64       // rate of each port
 	lastMbit  float64       // rate of the port of LAST, if that differs
+	packets   float64       // packets that each host can send in a second; 0 = no limit
 	queue     time.Duration // time in which a port sends its full queue
 	portBytes int           // size of a port's queue; it takes precedence over queue
 	guarantee string
@@ -154,7 +156,7 @@ var graded = map[string]func(degree float64) part{
 	"lossin":   func(percent float64) part { return lasting("path INBOUND loss %g%%", percent) },
 	"lossout":  func(percent float64) part { return lasting("path OUTBOUND loss %g%%", percent) },
 	"reorder":  func(percent float64) part { return lasting("path PATHS reorder %g%%", percent) },
-	"slowport": func(mbit float64) part { return lasting("port SLOW rate %.0f queue BUFFER", 1000*mbit) },
+	"slowport": func(mbit float64) part { return lasting("port SLOW rate %.0f queue BUFFER PACKETS", 1000*mbit) },
 	"policer": func(mbit float64) part {
 		return lasting("path INBOUND rate %.0f queue 30000 excess policed", 1000*mbit)
 	},
@@ -165,14 +167,18 @@ var graded = map[string]func(degree float64) part{
 	"rack": func(trip float64) part {
 		return part{setup: fmt.Sprintf("network delay %v jitter %v", millis(trip/2), millis(trip/10)), trip: millis(trip)}
 	},
-	"zones": func(trip float64) part { return apart("ZONES", trip) },
-	"away":  func(trip float64) part { return apart("AWAY", trip) },
-	"link":  func(mbit float64) part { return part{mbit: mbit} },
-	"queue": func(n float64) part { return part{queue: millis(n)} },
-	"port":  func(kB float64) part { return part{portBytes: int(1000 * kB)} },
+	// Paths within a zone have so many ms of jitter from the start. Unlike the condition jitter, this is not a fault.
+	"uneven": func(n float64) part { return part{setup: fmt.Sprint("network jitter ", millis(n))} },
+	"zones":  func(trip float64) part { return apart("ZONES", trip) },
+	"away":   func(trip float64) part { return apart("AWAY", trip) },
+	"link":   func(mbit float64) part { return part{mbit: mbit} },
+	"queue":  func(n float64) part { return part{queue: millis(n)} },
+	"port":   func(kB float64) part { return part{portBytes: int(1000 * kB)} },
+	// Each host can send so many packets in a second, as in a cloud.
+	"packets": func(rate float64) part { return part{packets: rate} },
 	// The last host has a link of another rate. Unlike slowport, this is not a fault, and the host is measured.
 	"lastlink": func(mbit float64) part {
-		return part{setup: fmt.Sprintf("port LAST rate %.0f queue QUEUE", 1000*mbit), lastMbit: mbit}
+		return part{setup: fmt.Sprintf("port LAST rate %.0f queue QUEUE PACKETS", 1000*mbit), lastMbit: mbit}
 	},
 
 	// Times
@@ -237,18 +243,19 @@ var parts = map[string]part{
 	"upload":     lasting("port SLOW rate 40000 queue 256000 uploads 1"),
 
 	// Clusters
-	"unicast":  {setup: "set transport unicast", unicast: true},
-	"stock":    {setup: fmt.Sprintf("set window %d; set buffer %[1]d", stockDatagrams)},
-	"twolinks": {setup: "set links 2"},
-	"jumbo":    {setup: "JUMBO"},
-	"fixed":    {setup: "set sequencer fixed"},
-	"notice":   {setup: "set notice on"},
-	"somemiss": {setup: "set notice on; drop leave to 3"},
-	"allmiss":  {setup: "set notice on; drop leave"},
-	"remote":   {setup: "path 3-1 3-2 delay 20ms", healthy: "1 2"},
-	"hiccups2": {hiccups: true, setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms"},
-	"hiccups":  {hiccups: true, setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms; starve 3 every 870ms runs 840ms"},
-	"tight":    {mbit: 6, queue: 85 * ms},
+	"unicast":     {setup: "set transport unicast", unicast: true},
+	"stock":       {setup: fmt.Sprintf("set window %d; set buffer %[1]d", stockDatagrams)},
+	"twolinks":    {setup: "set links 2"},
+	"jumbo":       {setup: "JUMBO"},
+	"fixed":       {setup: "set sequencer fixed"},
+	"fixedwindow": {setup: "set congestion off"},
+	"notice":      {setup: "set notice on"},
+	"somemiss":    {setup: "set notice on; drop leave to 3"},
+	"allmiss":     {setup: "set notice on; drop leave"},
+	"remote":      {setup: "path 3-1 3-2 delay 20ms", healthy: "1 2"},
+	"hiccups2":    {hiccups: true, setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms"},
+	"hiccups":     {hiccups: true, setup: "starve 1 every 1s runs 970ms; starve 2 every 930ms runs 900ms; starve 3 every 870ms runs 840ms"},
+	"tight":       {mbit: 6, queue: 85 * ms},
 
 	// Times
 	"late": {load: "wait 8s; handoff 2 to 1; handoff 3 to 1"},

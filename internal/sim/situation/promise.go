@@ -23,9 +23,9 @@ const (
 )
 
 // PromisesLatency reports whether [PromisedP99] applies to a run of the situation. It considers only racks with links of at
-// least 1 Gbit/s. With the zero Speed, it reports whether the promise can apply to any run.
+// least 1 Gbit/s and no limit on packets. With the zero Speed, it reports whether the promise can apply to any run.
 func (s *Situation) PromisesLatency(run sim.Speed) bool {
-	inFastRack := s.sum.trip <= maxRackTrip && s.slowestLink() >= fastMbit
+	inFastRack := s.sum.trip <= maxRackTrip && s.slowestLink() >= fastMbit && s.sum.packets == 0
 	if !inFastRack || !s.hasSteadyLoad() || !s.hasHealthyMajority() {
 		return false
 	}

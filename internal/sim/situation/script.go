@@ -76,6 +76,10 @@ func (s *Situation) expand(commands string) string {
 	rest := without(hosts, busiest)
 	peers := append(rest[:1:1], without(healthy, busiest)...)
 	queue := cmp.Or(s.sum.portBytes, int(s.sum.mbit*1e6/8*s.sum.queue.Seconds()))
+	packets := ""
+	if s.sum.packets > 0 {
+		packets = fmt.Sprintf(" packets %.0f", s.sum.packets)
+	}
 	return strings.NewReplacer(
 		"HEALTHY", strings.Join(healthy, " "),
 		"OTHERS", strings.Join(hosts[1:], " "),
@@ -87,7 +91,8 @@ func (s *Situation) expand(commands string) string {
 		"AWAY", s.paths("-", func(a, b int) bool { return a < b && b == last }),
 		"GUARANTEE", s.sum.guarantee,
 		"SIZE", fmt.Sprint(s.sum.size),
-		"LINK", fmt.Sprintf("rate %.0f queue %d", 1000*s.sum.mbit, queue),
+		"LINK", fmt.Sprintf("rate %.0f queue %d", 1000*s.sum.mbit, queue)+packets,
+		" PACKETS", packets,
 		"QUEUE", fmt.Sprint(queue),
 		"BUFFER", fmt.Sprint(min(queue, 128_000)),
 		"JUMBO", s.jumboSettings(),
