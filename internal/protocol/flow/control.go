@@ -180,6 +180,9 @@ func (c *Control) Probe(now int64, f *Flight, aru, stable uint64) (probe wire.Co
 func (c *Control) Review(now int64, isSequencer bool, backlog int) (report, announce bool) {
 	report = c.overload.requestsTooMuch(now, &c.Traffic) && c.NoteOverrun(now, isSequencer)
 	c.window.noteBacklog(now, c.cfg.Self, backlog)
+	if isSequencer && now >= c.window.nextReview {
+		c.window.capacity.noteAckThreshold(now, c.AckThreshold(now))
+	}
 	return report, isSequencer && c.window.review(now)
 }
 

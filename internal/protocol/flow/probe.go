@@ -14,6 +14,8 @@ import (
 //
 // The arrival of the answer in the sequencer's kernel, less that sum, is the round trip through the network alone. Both
 // Acks are the first datagram of their step, so that they do not wait while the kernel sends the others.
+//
+// With Config.FixedWindow the controller sets no limit, but the rounds go on, because capacity must learn of losses.
 type prober struct {
 	*cluster
 	window     *window
@@ -124,7 +126,6 @@ func (p *prober) forgetCounts() {
 func (p *prober) endRound(now int64) bool {
 	if p.cfg.FixedWindow {
 		p.window.limit = Limit{}
-		return false
 	}
 	if p.began != 0 {
 		r := round{nanos: now - p.began, datagrams: int(p.traffic.Carried - p.datagrams)}
@@ -137,8 +138,10 @@ func (p *prober) endRound(now int64) bool {
 		r.stall = p.stalls.usual
 		r.waiting = p.window.waiting(now)
 		p.noteLosses(p.cfg.Self, p.traffic.Losses)
-		p.window.limit = p.controller.endRound(now, r)
-		p.window.divide(now)
+		if !p.cfg.FixedWindow {
+			p.window.limit = p.controller.endRound(now, r)
+			p.window.divide(now)
+		}
 		p.began, p.ended = 0, now
 	}
 	if p.window.isLimited() && now-max(p.window.waitedUntil, p.leadsSince) > limitMemory {
@@ -191,7 +194,9 @@ func (p *prober) noteLosses(i int, l Losses) {
 	m := &p.answers[i]
 	lost, gaps := l.Datagrams-m.losses.Datagrams, l.Gaps-m.losses.Gaps
 	if m.recent && gaps <= lost && lost <= maxReportedLoss {
-		p.controller.noteLoss(i, int(lost), int(gaps))
+		if !p.cfg.FixedWindow {
+			p.controller.noteLoss(i, int(lost), int(gaps))
+		}
 		if lost > 0 {
 			p.stalls.usual = 0 // Acks also wait for repairs, and a larger window would cause more of them
 			p.window.capacity.noteLoss()
