@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"stampede/batch"
+	"stampede/internal/protocol/flow"
 	"stampede/wire"
 )
 
@@ -113,7 +114,7 @@ func newAcks(n int) *acks {
 		rtt: newTiming(w), counters: w.counters,
 	}
 	a.cfg.Window = 40 * n
-	a.flow = a.newFlow(0, newTiming(w).Stats)
+	a.flow = a.newFlow(0, a.rtt.Stats)
 	a.init(0)
 	return a
 }
@@ -169,6 +170,46 @@ func TestLongBodiesAreContinued(t *testing.T) {
 	for _, id := range a.ids {
 		if told[id] != 1 || echoed[id] != 1 {
 			t.Errorf("member %d: share told %d times, echoed %d times", id, told[id], echoed[id])
+		}
+	}
+}
+
+func TestSafeAckIsRepeatedOnlyIfItCannotHaveCrossed(t *testing.T) {
+	for after, want := range map[int64]bool{900 * us: false, 1100 * us: true} { // The round trip is 1 ms.
+		a := newAcks(3)
+		*a.progress = progress{aru: 1, stable: 1, lastSafe: 1}
+		a.noteAcked(5 * ms)
+		a.answer(5*ms+after, &a.members[1], &wire.Header{Aru: 1}, 0)
+		if a.requested != want {
+			t.Errorf("after %d ns: repeated %v, want %v", after, a.requested, want)
+		}
+	}
+}
+
+func TestAcksOfTheSequencerKeepTheGapOfItsStamps(t *testing.T) {
+	const now = 30 * ms
+	for name, c := range map[string]struct {
+		change func(a *acks)
+		waits  bool
+	}{
+		"a request":   {func(a *acks) { a.requested = true }, true},
+		"new shares":  {func(a *acks) { a.bodyChanged = true }, false},
+		"a heartbeat": {func(a *acks) { a.digestSentAt = -hour }, false},
+	} {
+		a := newAcks(3)
+		a.noteAcked(now)
+		a.flow.NoteUnderWay(now, flow.Amount{}, 20)
+		c.change(a)
+		var out batch.SendBatch
+		a.acknowledge(now, 0, &out)
+		if c.waits {
+			if len(out.Trains) > 0 || a.deadline() != now+a.flow.StampGap() {
+				t.Errorf("%s: %d sent at once, and the next step is due at %d", name, len(out.Trains), a.deadline())
+			}
+			a.acknowledge(a.deadline(), 0, &out)
+		}
+		if len(out.Trains) != 1 {
+			t.Errorf("%s: %d sent, want 1", name, len(out.Trains))
 		}
 	}
 }

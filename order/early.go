@@ -70,7 +70,7 @@ func (s *Session) Emit(now int64, q Source, out *batch.SendBatch) (stepCanWait b
 // stampEarly walks what has arrived of a stream without a gap, and notes the stamp for it. It returns
 // false if the stamp could not be the next thing in the order, or if writing it could fail.
 func (s *Session) stampEarly(now int64, st *stream) bool {
-	if s.flow.Congested() && s.members[st.member].backlog > 0 {
+	if now < s.stamper.corkedUntil() || s.flow.Congested() && s.members[st.member].backlog > 0 {
 		return false // see stamper.postpone
 	}
 	w, p, sn := &s.walk, &s.stamper, &s.sender

@@ -38,7 +38,8 @@ func (c *setup) isLarge() bool { return len(c.ids) > smallGroup }
 // acksOnlyToSequencer reports whether acknowledgements go to the sequencer only.
 func (a *acks) acksOnlyToSequencer() bool { return a.isLarge() && !a.walk.isSequencer() }
 
-// pace is the rate limit on a member's acknowledgements to the sequencer.
+// pace is the rate limit on a member's acknowledgements to the sequencer. The sequencer itself uses only owed and next,
+// to keep the gap between its stamps.
 type pace struct {
 	interval int64 // shortest average interval in ns between two acknowledgements of this processor to the sequencer
 	next     int64 // earliest time (ns) at which the rate limit allows the next acknowledgement

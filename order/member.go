@@ -16,8 +16,7 @@ type member struct {
 	newestAck int64 // timestamp (ns, the member's clock) of its newest acknowledgement, to tell new ones from replays
 	echo      echo
 
-	creditReminder   creditReminder
-	stableRepeatedAt int64 // time (ns) at which this processor last acknowledged again because the member did not know that a SAFE message is stable
+	creditReminder creditReminder
 
 	lost   uint64 // number of the member's datagrams whose retransmission this processor requested; each counts once
 	missed uint64 // the same for this processor's datagrams that the member requested

@@ -25,6 +25,7 @@ type sender struct {
 	messageThrough []uint64         // for each sent datagram, at its ring buffer index: the number of the last message completed by it or before it
 	packed         []batch.Datagram // for each sent datagram, at its ring buffer index: what was taken from the send queue, kept until it is freed
 
+	quickestMark             ownMark // how far any other member is known to have received this processor's datagrams; by unicast only
 	majorityMark             ownMark // how far more than half of the members are known to have received this processor's datagrams
 	stableMark, releasedMark ownMark // how far all members have received, and have released, this processor's datagrams
 

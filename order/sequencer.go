@@ -8,7 +8,7 @@ import (
 
 // The sequencer decides the agreed order. At the end of each step it stamps
 // whatever has arrived of the other streams without a gap, and its stream is
-// what the walk of all members reads.
+// what the walk of all members reads. Under load, stamps can wait briefly (see postpone).
 //
 // It can hand this role over to another member (handover.go says when):
 //
@@ -35,6 +35,7 @@ type stamper struct {
 	handoffTo   int      // index of the member to which this processor is about to hand the sequencer's role; -1 = none
 	starved     bool     // whether the last attempt to hand over the role found no memory
 	lastHandoff uint64   // sequence number of the datagram with which this processor last gave up the sequencer's role; 0 = none
+	stampedAt   int64    // time (ns) of the last stamp
 	postponed   int64    // time (ns) until which stamps wait for more datagrams; never = they do not
 
 	preferred  []int // indexes of the members that are preferred as the sequencer; empty = no preference
@@ -84,28 +85,33 @@ func (p *stamper) stamp(now int64) {
 	}
 }
 
-// postpone reports whether the stamps should wait for more datagrams. They do so only on a full link, and only for
-// senders whose next messages wait anyway.
+// postpone reports whether the stamps should wait for more datagrams. They do so while many are under way by unicast,
+// and on a full link for senders whose next messages wait anyway.
 func (p *stamper) postpone(now int64) bool {
-	if !p.flow.Congested() || p.handoffTo >= 0 {
+	due := p.corkedUntil()
+	sendersWait := p.flow.Congested()
+	if now >= due && !sendersWait || p.handoffTo >= 0 {
 		return false
 	}
 	count, oldest := uint64(0), now
 	for i := range p.streams {
 		if st := &p.streams[i]; st != p.sender.self && st.prefix > p.stamped[i] {
-			if p.members[i].backlog == 0 {
-				return false
-			}
+			sendersWait = sendersWait && p.members[i].backlog > 0
 			count, oldest = count+st.prefix-p.stamped[i], min(oldest, st.unstampedSince)
 		}
 	}
-	due := oldest + p.flow.StampDelay(count)
+	if sendersWait {
+		due = max(due, oldest+p.flow.StampDelay(count))
+	}
 	if count == 0 || now >= due {
 		return false
 	}
 	p.postponed = due
 	return true
 }
+
+// corkedUntil returns the earliest time of the next stamps.
+func (p *stamper) corkedUntil() int64 { return p.stampedAt + p.flow.StampGap() }
 
 // stampDatagram returns a datagram with the stamps for the members from the
 // given one up to, but not including, the returned one.
@@ -126,6 +132,7 @@ func (p *stamper) noteStamped(now int64, st *stream) (since int64) {
 	since = never
 	if st.prefix > p.stamped[st.member] && st.unstampedSince > 0 {
 		since, st.unstampedSince = st.unstampedSince, 0
+		p.stampedAt = now
 		if st.high > st.prefix {
 			st.unstampedSince = now
 		}

@@ -87,3 +87,24 @@ func TestASequencerWaitsForSlotsAndGoesOn(t *testing.T) {
 		t.Errorf("failure %v, waits %v", res.Failure, res.Coverage.Waits)
 	}
 }
+
+// Without batches, the sequencer would need almost three times the packets that it can send.
+func TestShortMessagesShareDatagramsUnderAPacketLimit(t *testing.T) {
+	for _, poll := range []string{"off", "on"} {
+		res := new(Runner).Run(parse(t, `processors 1 2 3
+			defaults all
+			set transport unicast
+			set poll `+poll+`
+			network delay 40us
+			port all rate 10000000 packets 10000
+			start all
+			wait 1s
+			load all agreed size 64 rate 4500
+			wait 300ms
+			measure all for 200ms`), Options{})
+		isLimited := res.Speed.Packets < 0.75
+		if res.Failure != nil || !isLimited || res.Speed.P99 > 15*time.Millisecond {
+			t.Errorf("poll %s: failure %v, speed %+v", poll, res.Failure, res.Speed)
+		}
+	}
+}

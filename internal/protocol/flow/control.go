@@ -55,6 +55,7 @@ type Control struct {
 	pacer    pacer
 	load     load
 	filler   filler
+	cork     cork
 	waits    waits
 }
 
@@ -77,6 +78,7 @@ func New(cfg Config, now int64, trips *rtt.Stats) *Control {
 	}
 	c.window.capacity = newCapacity(&c.cluster, c.window.senders, c.prober.controller.paths, now)
 	c.overload = overload{cluster: &c.cluster, reports: make([][2]uint32, n)}
+	c.cork = cork{cluster: &c.cluster}
 	c.start = newSlowStart(&c.cluster)
 	c.window.divide(now)
 	return c

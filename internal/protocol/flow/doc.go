@@ -13,6 +13,7 @@
 //	Burst      a port that senders share     stamps for the last part of its share         window.go
 //	Pace       a policer                     time to pass                                  pacer.go
 //	Fill       the history, during a lag     more messages for its last datagram           fill.go
+//	           or the links, by unicast      the same                                      cork.go
 //
 // A flood waits for the Acks of all members, and a steady load for those of a majority (load.go). So a lagging member
 // holds up a steady load only through History and Slots.

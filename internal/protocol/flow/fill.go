@@ -32,6 +32,9 @@ func (c *Control) FillUntil(now int64, f *Flight) int64 {
 	behind := int(f.Majority.Datagrams - f.Stable.Datagrams)
 	lags := behind >= c.window.self().share || l.toStable.lag(now) >= overdue
 	if behind < max(c.cfg.History/6, floodBurst) || !lags || c.load.isFlood(now) {
+		if c.cork.dataGap > 0 {
+			return l.sentAt + c.cork.dataGap
+		}
 		return 0
 	}
 	left := c.cfg.History - int(f.Sent.Datagrams-f.Stable.Datagrams)

@@ -113,6 +113,21 @@ func (s *Stats) Farthest() (trip int64) {
 	return trip
 }
 
+// CommonQueue returns the least by which Latest exceeds ConfirmedMin among the measured members, or 0 if there are none.
+// A delay that all paths share probably arises at this host or on its link.
+func (s *Stats) CommonQueue() int64 {
+	least := int64(Unknown)
+	for i := range s.members {
+		if trip := s.ConfirmedMin(i); trip != 0 {
+			least = min(least, s.Latest(i)-trip)
+		}
+	}
+	if least == Unknown {
+		return 0
+	}
+	return max(least, 0)
+}
+
 // average is a moving average in which a new sample has a weight of an eighth (RFC 6298); 0 = no sample.
 type average int64
 

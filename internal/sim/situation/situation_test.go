@@ -12,7 +12,7 @@ import (
 )
 
 func TestNameBecomesAScript(t *testing.T) {
-	s, err := Parse("busy20/pauses50/sequencer/join/second/5/unicast/away3/safe/last/link100/queue20/adapt6/1s")
+	s, err := Parse("busy20/pauses50/sequencer/join/second/5/unicast/away3/safe/last/link100/queue20/packets9000/adapt6/1s")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestNameBecomesAScript(t *testing.T) {
 seed 7
 defaults all
 network delay 40us jitter 8us
-port all rate 100000 queue 250000
+port all rate 100000 queue 250000 packets 9000
 set transport unicast
 path 1-5 2-5 3-5 4-5 delay 1.5ms jitter 150µs
 start 1 3 4 5
