@@ -94,6 +94,12 @@ const rows = `
 	soleflood/neighbors1000/none/all/16/jumbo/rack0.1/link10000/port4000/warm20/20ms
 	flood/neighbors340/none/all/7/rack0.19/first/link1900/port290/warm24/30ms
 	soleflood/neighbors480/none/all/7/rack0.3/first/link5700/port470/warm27/30ms
+	soleflood/neighbors1000/none/all/12/rack0.05/uneven0.1/link10000/port1000/warm80/20ms/long
+	soleflood/neighbors1000/none/all/8/rack0.05/uneven0.2/link10000/port1000/warm80/20ms/long
+	soleflood/neighbors1000/loss1/all/5/fixedwindow/rack0.05/link10000/port4000/warm20/40ms/long
+
+	even8000/none/all/5/unicast/link10000/packets100000/warm60/50ms  even800/none/all/5/unicast/link10000/packets10000/300ms
+	even18750/none/all/16/unicast/link10000/packets100000/warm40/40ms/long  steady3500/none/all/16/unicast/warm30/50ms/long
 
 	steady2000/outage100/follower/16/rack0.04/port128/warm20/220ms
 	steady2000/split100/four/16/rack0.04/port128/warm20/220ms/long
