@@ -29,7 +29,7 @@ func (l *positionLog) init(members, slots int) {
 
 func (l *positionLog) at(position uint64) *entry { return &l.entries[position&l.mask] }
 
-// has reports whether the log still has a position. aru is the last one.
+// has reports whether the entry for a position has not been overwritten yet. aru is the newest position in the log.
 func (l *positionLog) has(position, aru uint64) bool {
 	return position > l.lost && aru-position <= l.mask
 }
