@@ -55,6 +55,7 @@ func TestOneMoreFailure(t *testing.T) {
 			all[0].Problem = "has finished no command for a second"
 			return all
 		}, "state    ready"},
+		{"an overload", func(all []replica.Status) []replica.Status { all[1].Overloaded = true; return all }, "state    ready; overloaded"},
 		{"a dispute", func(all []replica.Status) []replica.Status { all[0].DiffersFrom = ids[1:2]; return all }, "differs from 2\n"},
 		{"a long log", func(all []replica.Status) []replica.Status { all[0].Applied = 1234567; return all }, " 1234567 "},
 		{"one is missing", func(all []replica.Status) []replica.Status { return all[:2] }, "one more failure stops the service\n"},

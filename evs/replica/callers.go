@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"stampede/internal/replication"
+	"stampede/internal/replication/admission"
 	"stampede/internal/replication/batching"
 	"stampede/perf"
 )
@@ -21,6 +22,8 @@ type callers struct {
 	waking  atomic.Int64 // number of answered calls that have not returned yet, and for which their lane is held
 
 	// The driver's lock guards the rest.
+	budget     *admission.Budget
+	queue      admission.Queue[*call] // calls that are in no batch yet
 	batches    *scheduler             // for all commands
 	questions  *scheduler             // for the reads, which the core numbers separately
 	commands   *lane                  // calls of Do
@@ -67,7 +70,7 @@ type call struct {
 	session        *replication.SessionKey // key of the outside client's session that the call opens or retires; nil for other calls
 	identity       string                  // of the session that the call opens
 
-	began  int64
+	ticket admission.Ticket[*call]
 	batch  *batch
 	done   chan struct{} // gets one value when the call has its result or error
 	result []byte
@@ -92,10 +95,11 @@ const (
 // size returns the room that a call takes in its batch.
 func (c *call) size() int { return len(c.command) + replication.CommandOverhead }
 
-func (l *callers) init(messageBytes int, disk bool) {
+func (l *callers) init(messageBytes int, disk bool, foreign func() int) {
 	l.longest = messageBytes - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
-	l.batches = batching.New[content](batching.Config{MaxBytes: l.longest, Disk: disk})
+	l.budget = admission.NewBudget()
+	l.batches = batching.New[content](batching.Config{MaxBytes: l.longest, Disk: disk, Budget: l.budget, Foreign: foreign})
 	l.questions = batching.New[content](batching.Config{})
 	l.commands = l.batches.NewLane(batching.Calls)
 	l.singles = l.batches.NewLane(batching.Singles)
@@ -131,7 +135,7 @@ func (l *callers) pending() (n int) {
 	for b := range l.questions.UnderWay() {
 		n += b.Data.waiting
 	}
-	return n + l.unanswered
+	return n + l.unanswered + l.queue.Len()
 }
 
 // any reports whether something that was submitted waits for an answer.
@@ -148,7 +152,7 @@ func (l *callers) add(c *call) {
 	}
 	b := lane.Open(c.size())
 	if b == nil {
-		b = lane.Begin(c.began, c.size())
+		b = lane.Begin(c.ticket.Began, c.size())
 		b.Data.calls = l.list
 		l.list = nil
 	}
@@ -183,7 +187,7 @@ func (l *callers) releaseIfAwake() {
 }
 
 // waits reports whether requests wait to be submitted. If none do, there is no need to call due or submit.
-func (l *callers) waits() bool { return !l.batches.Idle() || !l.questions.Idle() }
+func (l *callers) waits() bool { return !l.batches.Idle() || !l.questions.Idle() || l.queue.Len() > 0 }
 
 // due reports whether there is a batch to submit now. If there is none, soon reports whether a batch only waits for other
 // goroutines to run and add their requests to it.
@@ -203,6 +207,7 @@ func (l *callers) due(c *replication.Core, now int64, o batching.Occasion) (yes,
 
 // submit gives the core all batches that are due, and reports whether there were any.
 func (l *callers) submit(c *replication.Core, now int64, o batching.Occasion) (some bool) {
+	l.admit(now)
 	for _, s := range [...]*scheduler{l.questions, l.batches} {
 		for !s.Idle() {
 			b, _ := s.Next(now, c, o)
@@ -210,6 +215,7 @@ func (l *callers) submit(c *replication.Core, now int64, o batching.Occasion) (s
 				break
 			}
 			s.NoteSubmitted(b, l.submitBatch(c, now, b))
+			l.admit(now)
 			some = true
 		}
 	}
@@ -241,6 +247,7 @@ func (l *callers) submitCalls(core *replication.Core, now int64, b *batch) (seri
 	case retireSession:
 		return core.SubmitRetire(now, *first.session)
 	}
+	splitCalls(b)
 	body := l.newBody(b.Bytes())
 	for _, c := range b.Data.calls {
 		body, c.command = body.Append(c.command), nil
@@ -294,8 +301,9 @@ func (l *callers) countResults(n int, latency int64) {
 }
 
 func (l *callers) answerCalls(now int64, calls []*call, a *replication.Answer) {
+	l.queue.NoteAnswer(now, &calls[len(calls)-1].ticket)
 	for i, c := range calls {
-		l.times.Record(now - c.began)
+		l.times.Record(now - c.ticket.Began)
 		switch {
 		case a.Err != nil:
 		case c.kind == retireSession:
@@ -359,6 +367,7 @@ func (l *callers) refuse(err error) {
 	for _, b := range slices.Concat(l.commands.Clear(), l.singles.Clear(), l.reads.Clear()) {
 		l.finish(err, b.Data.calls...)
 	}
+	l.finish(err, l.queue.Clear()...)
 	l.endReads(err)
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/internal/replication/admission"
 	"stampede/internal/replication/batching"
 )
 
@@ -27,11 +28,11 @@ func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
 		{name: "all have returned", answered: 3, returned: 3},
 		{name: "the last one has given up", answered: 3, abandoned: 1, returned: 2},
 		{name: "a lone caller", answered: 1},
-		{name: "slow callers", answered: 3, next: call{began: int64(time.Millisecond)}},
+		{name: "slow callers", answered: 3, next: call{ticket: admission.Ticket[*call]{Began: int64(time.Millisecond)}}},
 		{name: "a full batch", answered: 3, next: call{command: make([]byte, batching.BatchBytes)}},
 	} {
 		var l callers
-		l.init(1<<20, true)
+		l.init(1<<20, true, nil)
 		answered := content{waiting: c.answered - c.abandoned}
 		for range c.answered {
 			answered.calls = append(answered.calls, new(call))
@@ -41,7 +42,7 @@ func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
 			l.noteReturn(call)
 		}
 		l.add(&c.next)
-		if _, reason := l.batches.Next(c.next.began, readyCore{}, batching.Stepped); (reason == batching.Hold) != c.held {
+		if _, reason := l.batches.Next(c.next.ticket.Began, readyCore{}, batching.Stepped); (reason == batching.Hold) != c.held {
 			t.Errorf("%s: the command waits for %v", c.name, reason)
 		}
 	}

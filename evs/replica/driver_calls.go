@@ -31,7 +31,7 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 		return nil, err
 	}
 	c := l.idle.Get().(*call)
-	what.done, what.copies, what.began = c.done, c.copies, d.now()
+	what.done, what.copies, what.ticket.Began = c.done, c.copies, d.now()
 	*c = what
 	d.mu.Lock()
 	if err := d.refusal(); err != nil {
@@ -41,8 +41,8 @@ func (d *driver) await(ctx context.Context, what call) ([]byte, error) {
 	woken := d.wakeSpinner()
 	// Spinning would take a core from other callers, or from the goroutine that was woken or that writes to disk.
 	spins := l.waiter != nil && !woken && (d.store.inMemory() || c.kind == read) && !l.any()
-	l.add(c)
-	d.flush(c.began)
+	l.accept(ctx, d.began, c)
+	d.flush(c.ticket.Began)
 	d.mu.Unlock()
 
 	if spins {
@@ -75,6 +75,7 @@ func (d *driver) refusal() error {
 // flush submits the batches that are due after new requests. If only an early batch is due, it wakes driver.run, which
 // submits that. The caller holds d.mu.
 func (d *driver) flush(now int64) {
+	d.callers.admit(now)
 	due, soon := d.callers.due(d.core, now, batching.Added)
 	if due {
 		d.step()
@@ -138,14 +139,20 @@ func (d *driver) abandon(c *call, cause error) error {
 	default:
 	}
 	cause = d.withProblem(cause)
+	now := d.now()
+	defer d.flush(now)
+	if c.isCommand() {
+		d.callers.queue.NoteGiveUp(now, &c.ticket)
+	}
 	b := c.batch
+	if b == nil { // The call was still in the queue.
+		return cause
+	}
 	b.Data.waiting--
 	if b.Serial() == 0 {
 		i := slices.Index(b.Data.calls, c)
 		b.Data.calls = slices.Delete(b.Data.calls, i, i+1)
-		now := d.now()
 		b.Withdraw(now, c.size())
-		d.flush(now)
 		return cause
 	}
 	if c.kind == read {

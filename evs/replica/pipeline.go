@@ -137,6 +137,11 @@ func (p *pipeline) begin(now int64, size int) *batch {
 
 // submit gives a batch to the core.
 func (p *pipeline) submit(c *replication.Core, now int64, b *batch) (serial uint64) {
+	if n := b.Allowed(); n < b.Count() {
+		first, rest, size := b.Data.body.Split(n)
+		b.Split(size, content{pipeline: p, first: b.Data.first + uint64(n), body: rest})
+		b.Data.body = append(p.d.callers.newBody(size), first...) // The log would keep the memory of the rest, too.
+	}
 	serial = c.SubmitSession(now, p.key, b.Data.first, p.acked, b.Data.body)
 	b.Data.body = nil
 	p.loggedAck = p.acked

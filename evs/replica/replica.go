@@ -236,7 +236,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	}
 	r.machine.tx.keeper, _ = m.(Keeper)
 	r.machine.integrity.verifier, _ = m.(Verifier)
-	d.callers.init(r.handle.MaxMessageBytes(), !r.store.inMemory())
+	d.callers.init(r.handle.MaxMessageBytes(), !r.store.inMemory(), func() int { return d.core.ForeignCommands() })
 	if o.Spin {
 		r.spinner = newSpinner(d, r.handle, r.events, r.machine.work)
 		d.callers.waiter = &r.spinner.waiter

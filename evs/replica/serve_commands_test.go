@@ -17,7 +17,7 @@ func TestLateWriterKeepsTheNumberOfTheLastResult(t *testing.T) {
 	defer conn.Close()
 	go io.Copy(io.Discard, client)
 	r := &Replica{driver: driver{failed: ErrClosed}} // ends writeResults when no result is left
-	r.driver.callers.init(1<<20, false)
+	r.driver.callers.init(1<<20, false, func() int { return 0 })
 	s := &commandStream{
 		connection: &connection{r: r, conn: conn, ctx: t.Context(), writing: make(chan struct{}, 1)},
 		pipeline:   r.driver.newPipeline(replication.SessionKey{}, 0),

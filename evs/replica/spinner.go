@@ -166,7 +166,7 @@ func (w *waiter) await(c *call, clock *lifetime) {
 	}
 	defer w.call.Store(nil)
 	for range callerChecks {
-		if len(c.done) > 0 || clock.now()-c.began > int64(callerSpin) {
+		if len(c.done) > 0 || clock.now()-c.ticket.Began > int64(callerSpin) {
 			return
 		}
 	}

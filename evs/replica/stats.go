@@ -87,17 +87,22 @@ func distribution(h *perf.Histogram) evs.Distribution {
 	return evs.Distribution{Sum: h.Sum(), Max: uint64(h.Max()), P50: quantile(0.5), P99: quantile(0.99), P999: quantile(0.999)}
 }
 
+func oneIf(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
+}
+
 // metrics are what WriteMetrics writes, other than the histograms. The names are stable: operators' queries contain them.
 var metrics = []struct {
 	name, help string
 	value      func(*Stats) float64
 }{
-	{"stampede_replica_ready", "1 while the service answers commands at this replica, otherwise 0.", func(s *Stats) float64 {
-		if s.Problem == "" {
-			return 1
-		}
-		return 0
-	}},
+	{"stampede_replica_ready", "1 while the service answers commands at this replica, otherwise 0.",
+		func(s *Stats) float64 { return oneIf(s.Problem == "") }},
+	{"stampede_replica_overloaded", "1 while commands arrive at this replica faster than the state machine applies them, otherwise 0.",
+		func(s *Stats) float64 { return oneIf(s.Overloaded) }},
 	{"stampede_replica_voters", "Voters of the service. More than half of them must have each command on disk.",
 		func(s *Stats) float64 { return float64(len(s.Voters)) }},
 	{"stampede_replica_up_to_date_voters", "Voters that have everything on disk, other than the entries of the last seconds.",

@@ -8,6 +8,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"stampede/evs/replica/client"
@@ -116,6 +117,24 @@ func (s *timedService) do(h *timedHost) operation {
 			s.history.noteVoid(command, err)
 		}
 		return result, err
+	})
+}
+
+// doAs takes an idle client of DoAs for each command, or a new one.
+func (s *timedService) doAs(h *timedHost) operation {
+	idle := make(chan ClientID, 1<<14)
+	var numbers atomic.Uint64
+	return s.history.writing(func(ctx context.Context, command []byte) (_ []byte, err error) {
+		var id ClientID
+		select {
+		case id = <-idle:
+		default:
+			if id, err = h.replica().NewClient(ctx); err != nil {
+				return nil, err
+			}
+		}
+		defer func() { idle <- id }()
+		return h.replica().DoAs(ctx, id, numbers.Add(1), command)
 	})
 }
 

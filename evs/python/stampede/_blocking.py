@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 from collections.abc import Callable, Iterable
 from typing import TypeVar
@@ -129,7 +130,7 @@ class Client(_Resource):
 
     def call(self, command: Bytes, timeout: float | None = None) -> bytes:
         """Submits a command and returns its result. To get the result even after a timeout, use submit."""
-        return self._driver.run(self._commands.call(command), timeout)
+        return self._driver.run(self._commands.call(command, math.inf if timeout is None else timeout), timeout)
 
     def submit(self, command: Bytes, timeout: float | None = None) -> Pending:
         """Submits a command. It waits only for room, and submits nothing if it times out."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import re
+import time
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Iterable
@@ -12,6 +13,7 @@ from dataclasses import dataclass
 from struct import Struct, pack, unpack_from
 from typing import NamedTuple
 
+from ._admission import Queue, Ticket
 from ._drivers import EVENT, OPEN_OR_CLOSE, ROOM, Operation, Protocol
 from ._errors import ClosedError, Error
 from ._link import INVALID, Failure, Link, Place, error_of, silent_for
@@ -65,7 +67,25 @@ class Command:
     number: int
     data: bytes
     end: int  # length of all commands of the session up to this one
+    calls: int  # number of those that belong to calls
+    call: Call | None
     result: bytes | None = None
+
+
+@dataclass(eq=False)
+class Call(Ticket):
+    """A command whose caller waits for the result. It can be withdrawn until it is submitted."""
+
+    data: bytes = b""
+    command: Command | None = None
+
+    @property
+    def subject(self) -> int:
+        """What the caller waits for. It differs from the numbers of all commands."""
+        return -id(self)
+
+    def answered(self) -> bool:
+        return self.command is not None and self.command.result is not None
 
 
 class Connecting(Protocol):
@@ -180,6 +200,13 @@ class Port(Connecting):
             self._link = None
 
 
+def _describe_wait(command: Command | None) -> str:
+    """Returns the text for the timeout of a command, or of a call that is still held back."""
+    if not command:
+        return "the service is unreachable or overloaded, and the command was held back"
+    return f"command {command.number} is unanswered and can still be applied, so do not submit it again"
+
+
 class Commands(Port):
     """A session. It keeps each command until its result arrives, and sends all of them again on a new connection."""
 
@@ -189,6 +216,9 @@ class Commands(Port):
         self.max_command = 0
         self._unsent: deque[Command] = deque()
         self._sent: deque[Command] = deque()  # commands that the present connection has sent, and that are unanswered
+        self._held: Queue[Call] = Queue()
+        self._created = time.monotonic()
+        self._answered_calls = 0
         self._answered_bytes = 0  # length of all answered commands
         self._received = self._acknowledged = 0  # numbers of results
         self._kept = 0  # bytes of the results that are not acknowledged
@@ -203,7 +233,10 @@ class Commands(Port):
     def on_frame(self, kind: int, body: bytes) -> None:
         if kind == _WELCOME:
             number, secret, self.max_command = unpack_from("<8xQ16s8xI", body)
-            self.session = self.session if self.session.id else Session(self.history, number, secret.hex())
+            if not self.session.id:
+                self.session = Session(self.history, number, secret.hex())
+                opening = Ticket(self._created, None, admitted=self._created)  # That was a command, too.
+                self._held.note_answer(time.monotonic(), opening)
         elif kind == _RESULT:
             if not self._sent or unpack_from("<Q", body)[0] != self._received + 1:
                 raise Error(f"a replica has sent a result out of order, after result {self._received}")
@@ -211,7 +244,11 @@ class Commands(Port):
             self._received, self._answered_bytes = command.number, command.end
             self._kept += len(body)
             command.data, command.result = b"", body[8:]
-            self.answered.append(command.number)
+            self._answered_calls = command.calls
+            self.answered.append(command.call.subject if command.call else command.number)
+            if command.call:
+                self._held.note_answer(time.monotonic(), command.call)
+                command.call = None
 
     def on_failure(self, failure: Failure) -> None:
         if failure.in_frame and failure.code >= INVALID:
@@ -221,6 +258,8 @@ class Commands(Port):
         super().step(now)
         if not self.welcomed:
             return
+        while self._held and not self._full() and (call := self._held.pop(now, self._calls_under_way())):
+            self._admit(now, call)
         outgoing = self.streams[0].outgoing
         if self._acknowledged < self._received:
             self._acknowledge_at = min(self._acknowledge_at, now + 1)
@@ -240,29 +279,66 @@ class Commands(Port):
         commands = self._unsent or self._sent
         return commands[-1].end if commands else self._answered_bytes
 
-    def submit(self, data: Bytes) -> Operation[Command]:
-        def has_room() -> bool:
-            full = self._unanswered() >= _WINDOW or self._submitted_bytes() - self._answered_bytes >= _WINDOW_BYTES
-            return not self.error and not self._closing and not full
+    def _calls_under_way(self) -> int:
+        commands = self._unsent or self._sent
+        return commands[-1].calls - self._answered_calls if commands else 0
 
+    def _full(self) -> bool:
+        return self._unanswered() >= _WINDOW or self._submitted_bytes() - self._answered_bytes >= _WINDOW_BYTES
+
+    def _accepts(self) -> bool:
+        return not self.error and not self._closing
+
+    def _checked(self, data: Bytes) -> bytes:
         data = to_bytes(data)
         if len(data) > self.max_command:
             raise ValueError(f"a command has {len(data)} bytes, and the service allows {self.max_command}")
-        limit = f"the limit is {_WINDOW} commands or {_WINDOW_BYTES >> 20} MiB"
-        waiting = f"too many commands are unanswered, and this one was not submitted: {limit}"
-        yield from self.until(ROOM, has_room, waiting)
-        self.wake()
-        command = Command(self._received + self._unanswered() + 1, data, self._submitted_bytes() + len(data))
+        return data
+
+    def _enqueue(self, data: bytes, call: Call | None = None) -> Command:
+        number = self._received + self._unanswered() + 1
+        calls = self._answered_calls + self._calls_under_way() + (1 if call else 0)
+        command = Command(number, data, self._submitted_bytes() + len(data), calls, call)
         self._unsent.append(command)
         return command
 
+    def _admit(self, now: float, call: Call) -> None:
+        call.admitted = now
+        call.ahead = self._calls_under_way()
+        call.command = self._enqueue(call.data, call)
+
+    def submit(self, data: Bytes) -> Operation[Command]:
+        data = self._checked(data)
+        limit = f"the limit is {_WINDOW} commands or {_WINDOW_BYTES >> 20} MiB"
+        waiting = f"too many commands are unanswered, and this one was not submitted: {limit}"
+        yield from self.until(ROOM, lambda: self._accepts() and not self._full(), waiting)
+        self.wake()
+        return self._enqueue(data)
+
     def result(self, command: Command) -> Operation[bytes]:
-        waiting = f"command {command.number} is unanswered and can still be applied, so do not submit it again"
-        yield from self.until(command.number, lambda: command.result is not None, waiting)
+        yield from self.until(command.number, lambda: command.result is not None, _describe_wait(command))
         return command.result or b""
 
-    def call(self, data: Bytes) -> Operation[bytes]:
-        return (yield from self.result((yield from self.submit(data))))
+    def call(self, data: Bytes, timeout: float | None) -> Operation[bytes]:
+        """Sends a command when it can be answered in time, and returns its result. timeout is that of a Ticket."""
+        now = time.monotonic()
+        call = Call(now, timeout, data=self._checked(data))
+        yield from self.until(ROOM, self._accepts, "the client is closing, and this command was not submitted")
+        self.wake()
+        try:
+            is_next = self.welcomed and not self._held and not self._full()
+            if is_next and self._held.fits(now, call, self._calls_under_way()):
+                self._admit(now, call)
+            else:
+                self._held.push(call)
+            for subject, condition, _ in self.until(call.subject, call.answered, ""):
+                yield subject, condition, _describe_wait(call.command)
+        except BaseException:
+            self._held.note_give_up(time.monotonic(), call)
+            self.wake()
+            raise
+        assert call.command
+        return call.command.result or b""
 
     def in_doubt(self) -> str:
         count = self._unanswered()
@@ -272,7 +348,7 @@ class Commands(Port):
         self._closing = True
         if not self.reported:
             waiting = "commands are unanswered: retire the session to learn which of them were applied"
-            yield from self.until(OPEN_OR_CLOSE, lambda: not self._unanswered(), waiting)
+            yield from self.until(OPEN_OR_CLOSE, lambda: not self._unanswered() and not self._held, waiting)
         self.wake()
         yield from self.until(
             OPEN_OR_CLOSE, lambda: self.error or not self.welcomed or self._acknowledged == self._received, ""

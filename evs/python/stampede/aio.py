@@ -124,7 +124,7 @@ class Client(_Resource):
         return self._commands.session
 
     async def call(self, command: Bytes, timeout: float | None = None) -> bytes:
-        return await self._driver.run(self._commands.call(command), timeout)
+        return await self._driver.run(self._commands.call(command, timeout), timeout)
 
     async def submit(self, command: Bytes, timeout: float | None = None) -> Pending:
         return Pending(self, await self._driver.run(self._commands.submit(command), timeout))

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"time"
 
+	"stampede/internal/replication/admission"
 	"stampede/internal/replication/port"
 )
 
@@ -53,28 +54,25 @@ type Client struct {
 	// One goroutine connects and reads, and each connection has one that writes. Both handle all that has collected with one system
 	// call, and neither waits for more.
 
+	began   time.Time
 	dialer  *dialer
 	welcome port.Welcome // answer to the first connection's handshake, which identifies the session
 	stop    context.CancelFunc
 	running sync.WaitGroup
 
 	mu                  sync.Mutex
-	sent, received      uint64         // sequence numbers of the last command accepted, and of the last result received
-	queued, taken       uint64         // number of results that were put into the field results, and that Receive has returned
-	calls               []pendingCall  // unanswered commands of Call, oldest first
-	unanswered          bytes.Buffer   // encoded commands that have no result yet, kept to resend after a reconnect
-	written             int            // bytes of the unanswered commands that were already handed to the present connection
-	acked               uint64         // sequence number of the last result that was acknowledged to the replica
-	unacked             int            // bytes of unacknowledged results, raised by heartbeats as time passes; reaching ackBytes forces an ack
-	results             [Window]Result // ring of the results of Send that the program has not taken yet
-	err                 error          // reason why the session has ended; nil while it is open
-	room, arrived, work sync.Cond      // conditions that wake a blocked Send, a blocked Receive, and the writing goroutine
-}
-
-// pendingCall is a command whose result goes to a caller of Call.
-type pendingCall struct {
-	number uint64
-	result chan []byte // has room for the result, because the caller may have left; closed if the session ends
+	sent, received      uint64                        // sequence numbers of the last command accepted, and of the last result received
+	queued, taken       uint64                        // number of results that were put into the field results, and that Receive has returned
+	held                admission.Queue[*pendingCall] // calls without a number
+	searching           bool                          // whether the Client has no connection
+	calls               []*pendingCall                // unanswered commands of Call, oldest first
+	unanswered          bytes.Buffer                  // encoded commands that have no result yet, kept to resend after a reconnect
+	written             int                           // bytes of the unanswered commands that were already handed to the present connection
+	acked               uint64                        // sequence number of the last result that was acknowledged to the replica
+	unacked             int                           // bytes of unacknowledged results, raised by heartbeats as time passes; reaching ackBytes forces an ack
+	results             [Window]Result                // ring of the results of Send that the program has not taken yet
+	err                 error                         // reason why the session has ended; nil while it is open
+	room, arrived, work sync.Cond                     // conditions that wake a blocked Send, a blocked Receive, and the writing goroutine
 }
 
 // Connect opens a session. It tries the addresses until one answers, the replicas refuse, or ctx ends. The Client outlives ctx.
@@ -83,11 +81,13 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	began := time.Now()
 	conn, err := d.connect(ctx, port.Hello{Purpose: port.Commands})
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{dialer: d, welcome: conn.welcome}
+	c := &Client{began: began, dialer: d, welcome: conn.welcome}
+	c.held.NoteAnswer(c.now(), new(admission.Ticket[*pendingCall])) // Opening the session was a command, too.
 	c.room.L, c.arrived.L, c.work.L = &c.mu, &c.mu, &c.mu
 	ctx, c.stop = context.WithCancel(context.WithoutCancel(ctx))
 	c.running.Go(func() { c.end(c.run(ctx, conn)) })
@@ -99,57 +99,39 @@ func (c *Client) Session() Session {
 	return Session{formatHistory(c.welcome.History), c.welcome.Session.ID, c.welcome.Session.Secret}
 }
 
-// Call sends a command and waits for its result, which Receive and Results do not return. The calls of several
-// goroutines are in flight together. Call blocks like Send, and its command takes the next number.
-//
-// After an error other than ErrTooLarge, the command may have been applied. That of ctx leaves the session as it is, so
-// the command may also be applied later, but never after a later command of this Client.
-func (c *Client) Call(ctx context.Context, command []byte) ([]byte, error) {
-	result := make(chan []byte, 1)
-	if _, err := c.send(ctx, command, result); err != nil {
-		return nil, err
-	}
-	select {
-	case data, ok := <-result:
-		if !ok {
-			return nil, c.err // never changes once it is set
-		}
-		if len(data) < port.BufferBytes {
-			data = bytes.Clone(data) // a kept result must not keep the whole buffer in memory
-		}
-		return data, nil
-	case <-ctx.Done():
-		return nil, c.dialer.withProblem(ctx.Err())
-	}
-}
-
 // Send copies a command, and returns its number: 1, 2, 3, and so on. It does not wait for the network. It blocks while Window results
 // were not taken from Results, or 16 MiB of commands are unanswered. If it returns an error, the command is not sent and uses no number.
 func (c *Client) Send(ctx context.Context, command []byte) (number uint64, err error) {
-	return c.send(ctx, command, nil)
-}
-
-// send queues a command. Its result goes to the channel, or to Receive if that is nil.
-func (c *Client) send(ctx context.Context, command []byte, result chan []byte) (number uint64, err error) {
-	if uint64(len(command)) > uint64(c.welcome.MaxCommand) {
-		return 0, fmt.Errorf("%w: it has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, len(command), c.welcome.MaxCommand)
+	if err := c.checkLength(command); err != nil {
+		return 0, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	err = c.wait(ctx, &c.room, func() bool {
-		return c.err == nil && c.sent-c.received+c.queued-c.taken < Window && c.unanswered.Len() < maxUnansweredBytes
-	})
-	if err != nil {
+	if err := c.wait(ctx, &c.room, c.hasRoom); err != nil {
 		return 0, err
 	}
-	c.sent++
-	if result != nil {
-		c.calls = append(c.calls, pendingCall{c.sent, result})
+	return c.enqueue(command), nil
+}
+
+func (c *Client) checkLength(command []byte) error {
+	if uint64(len(command)) > uint64(c.welcome.MaxCommand) {
+		return fmt.Errorf("%w: it has %d bytes, and can have %d; see Limits.MaxMessageBytes of the processors", ErrTooLarge, len(command), c.welcome.MaxCommand)
 	}
+	return nil
+}
+
+// hasRoom reports whether the session takes another command. The caller holds c.mu.
+func (c *Client) hasRoom() bool {
+	return c.err == nil && c.sent-c.received+c.queued-c.taken < Window && c.unanswered.Len() < maxUnansweredBytes
+}
+
+// enqueue copies a command for the connection, and returns its number. The caller holds c.mu.
+func (c *Client) enqueue(command []byte) (number uint64) {
+	c.sent++
 	c.unanswered.Grow(4 + port.NumberedOverhead + len(command))
 	c.unanswered.Write(port.AppendNumbered(c.unanswered.AvailableBuffer(), port.TypeCommand, c.sent, command))
 	c.work.Signal()
-	return c.sent, nil
+	return c.sent
 }
 
 // Results returns the results of Send in the order of their commands, and waits for further ones. Each result is returned once, so a loop may
@@ -177,6 +159,7 @@ func (c *Client) Receive(ctx context.Context) (Result, error) {
 	result := c.results[c.taken%Window]
 	c.results[c.taken%Window] = Result{}
 	c.taken++
+	c.admit()
 	c.room.Broadcast()
 	return result, nil
 }
@@ -217,7 +200,7 @@ func (c *Client) end(err error) {
 	if c.err == nil {
 		c.err = err
 	}
-	for _, call := range c.calls {
+	for _, call := range append(c.calls, c.held.Clear()...) {
 		close(call.result)
 	}
 	c.calls = nil
@@ -260,6 +243,7 @@ func (c *Client) use(ctx context.Context, conn *conn) error {
 	conn.close()
 	c.mu.Lock()
 	closed, c.written = true, 0
+	c.searching = true
 	c.work.Signal()
 	c.mu.Unlock()
 	<-written
@@ -300,6 +284,8 @@ func (c *Client) read(conn *conn) error {
 		c.mu.Lock()
 		before := c.received
 		err := c.receive(&conn.frames)
+		c.searching = err != nil
+		c.admit()
 		if c.unacked >= ackBytes {
 			c.work.Signal()
 		}
@@ -319,6 +305,7 @@ func (c *Client) read(conn *conn) error {
 
 // receive handles the buffered frames. The caller holds c.mu.
 func (c *Client) receive(frames *port.Reader) error {
+	now := c.now()
 	for {
 		f, ok, err := frames.Next(port.MaxFrame)
 		switch {
@@ -333,7 +320,7 @@ func (c *Client) receive(frames *port.Reader) error {
 				return port.Errorf(port.Invalid, "the server sent result %d after %d, with %d commands sent", f.Number(), c.received, c.sent)
 			}
 			c.received++
-			c.deliver(Result{c.received, f.Body()})
+			c.deliver(now, Result{c.received, f.Body()})
 			c.written -= len(c.unanswered.Next(port.FrameBytes(c.unanswered.Bytes())))
 			c.unacked += len(f.Body())
 		}
@@ -341,12 +328,13 @@ func (c *Client) receive(frames *port.Reader) error {
 }
 
 // deliver gives a result to its Call, or queues it for Receive. The caller holds c.mu.
-func (c *Client) deliver(r Result) {
+func (c *Client) deliver(now int64, r Result) {
 	switch {
 	case c.err != nil: // closed
 	case len(c.calls) > 0 && c.calls[0].number == r.Number:
 		c.calls[0].result <- r.Data
-		c.calls[0] = pendingCall{}
+		c.held.NoteAnswer(now, &c.calls[0].ticket)
+		c.calls[0] = nil
 		c.calls = c.calls[1:]
 	default:
 		c.results[c.queued%Window] = r

@@ -48,6 +48,8 @@ func (b *Batch[T]) Add(count, bytes int) (changed bool) {
 	fills := b.bytes < l.fullBytes && b.bytes+bytes >= l.fullBytes
 	b.count += count
 	b.bytes += bytes
+	l.pool.waiting += count
+	fills = fills || l.state == filling && l.fillsShortBatch(b.count)
 	l.results.noteAdded(count, bytes)
 	l.scheduler.yield.load.noteAdded(bytes)
 	return (first || fills || l.state == resultsFull) && l.update()
@@ -60,6 +62,7 @@ func (b *Batch[T]) Withdraw(now int64, bytes int) {
 		b.lane.waiting = without(b.lane.waiting, b)
 	}
 	b.count--
+	b.lane.pool.waiting--
 	b.bytes -= bytes
 	b.lane.scheduler.yield.load.noteAdded(-bytes)
 	b.lane.update()
@@ -67,10 +70,17 @@ func (b *Batch[T]) Withdraw(now int64, bytes int) {
 
 // Allowed returns how many requests may be submitted of a batch that Scheduler.Next has returned. If that is not all
 // of them, the caller must call Split.
-func (b *Batch[T]) Allowed() int { return min(b.count, b.lane.results.room()) }
+func (b *Batch[T]) Allowed() int {
+	l := b.lane
+	n := min(b.count, l.results.room())
+	if l.fillsShortBatch(n) {
+		return l.scheduler.config.Budget.Batch()
+	}
+	return n
+}
 
-// Split leaves the allowed requests in b, which have this size. The others become the next batch of the lane.
-func (b *Batch[T]) Split(bytes int, others T) {
+// Split leaves the allowed requests in b, which have this size. It returns the others, as the next batch of the lane.
+func (b *Batch[T]) Split(bytes int, others T) *Batch[T] {
 	rest := *b
 	b.count = b.Allowed()
 	b.bytes = bytes
@@ -78,6 +88,7 @@ func (b *Batch[T]) Split(bytes int, others T) {
 	rest.count -= b.count
 	rest.bytes -= b.bytes
 	b.lane.waiting = slices.Insert(b.lane.waiting, 1, &rest)
+	return &rest
 }
 
 // Recycle lets Lane.Begin reuse a batch that Scheduler.Take has returned.

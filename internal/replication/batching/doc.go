@@ -15,6 +15,7 @@
 //	Service   a majority, and an open epoch                   a caller can still withdraw them         scheduler.go
 //	CPU       the goroutines that are ready to run            their commands share an early batch      scheduler.go
 //	CatchUp   the transfer to a replica that is behind        it catches up despite a flood (load.go)  yield.go
+//	Machine   the state machine, which has enough work        an overload leaves no long backlog       budget.go
 //	Pool      answers for all streams, or all clients         their memory is limited                  pool.go
 //	Poll      the next call of Stream.Poll                    acknowledgements do not wait for sends   scheduler.go
 //	Window    answers for their lane                          the queue of a slow network stays short  lane.go

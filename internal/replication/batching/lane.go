@@ -133,6 +133,7 @@ func (l *Lane[T]) Clear() []*Batch[T] {
 	waiting := l.waiting
 	for _, b := range waiting {
 		l.scheduler.yield.load.noteAdded(-b.bytes)
+		l.pool.waiting -= b.count
 	}
 	l.waiting = nil
 	l.update()
@@ -145,7 +146,7 @@ func (l *Lane[T]) classify() laneState {
 		return idle
 	}
 	first := l.waiting[0]
-	full := len(l.waiting) > 1 || first.bytes >= l.fullBytes
+	full := len(l.waiting) > 1 || first.bytes >= l.fullBytes || l.fillsShortBatch(first.count)
 	switch {
 	case l.results.exhausted():
 		return resultsFull

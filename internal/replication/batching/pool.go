@@ -7,10 +7,12 @@ type pool[T any] struct {
 	due, filling []*Lane[T] // the lanes in these states, in the order of their turns
 
 	batches, bytes int // number and size of the submitted batches without an answer
+	commands       int // number of requests in them
+	waiting        int // number of requests that are not submitted
 }
 
 const (
-	callerPool = iota // needs no limit, because each caller waits for its command
+	callerPool = iota // needs no limit for its memory, because each caller waits for its command
 	streamPool
 	clientPool
 	numPools

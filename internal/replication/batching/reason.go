@@ -9,6 +9,7 @@ const (
 	Service
 	CPU
 	CatchUp
+	Machine
 	Pool
 	Poll
 	Window
@@ -20,7 +21,7 @@ const (
 )
 
 var reasonNames = [NumReasons]string{
-	"none", "service", "cpu", "catch_up", "pool", "poll", "window", "results", "hold", "backlog", "fill",
+	"none", "service", "cpu", "catch_up", "machine", "pool", "poll", "window", "results", "hold", "backlog", "fill",
 }
 
 func (r Reason) String() string { return reasonNames[r] }

@@ -4,6 +4,8 @@ import (
 	"iter"
 	"maps"
 	"math"
+
+	"stampede/internal/replication/admission"
 )
 
 // Never is the deadline of a Scheduler that needs no timer.
@@ -17,6 +19,10 @@ const pollSpacing = 100_000
 type Config struct {
 	MaxBytes int  // size of the requests that fit into a message
 	Disk     bool // whether commands wait for an fsync
+
+	// Budget limits the commands under way, unless it is nil. Foreign must then return how many of other replicas are.
+	Budget  *admission.Budget
+	Foreign func() int
 }
 
 // Core is what a Scheduler asks of the protocol. See replication.Core.
@@ -133,6 +139,9 @@ func (s *Scheduler[T]) chooseIn(p *pool[T], core Core, o Occasion) (*Lane[T], Re
 	if lane == nil {
 		return nil, reason
 	}
+	if s.exceeds(p, p.commands+1) {
+		return nil, Machine
+	}
 	if s.yield.limited(s.now) {
 		lane = s.firstAdmitted(*p.queue(lane.state))
 		if lane == nil {
@@ -183,7 +192,7 @@ func (s *Scheduler[T]) account(now int64) {
 	if now <= s.now {
 		return
 	}
-	blocked := s.lanes[windowFull] > 0 || s.reason == CatchUp || s.reason == Pool
+	blocked := s.lanes[windowFull] > 0 || s.reason == CatchUp || s.reason == Pool || s.reason == Machine
 	s.yield.load.pass(now-s.now, blocked, now < s.yield.until+loadPeriod)
 	s.waited[s.reason] += now - s.now
 	s.now = now
@@ -210,12 +219,17 @@ func (s *Scheduler[T]) NoteSubmitted(b *Batch[T], serial uint64) {
 	s.underWay[serial] = b
 	l.waiting = without(l.waiting, b)
 	l.pool.batches++
+	l.pool.waiting -= b.count
+	l.pool.commands += b.count
 	l.pool.bytes += b.bytes
 	l.underWay += b.weight()
 	l.results.underWay += b.count
 	if l.state != filling { // an early batch must not keep a full one waiting
 		b.inWindow = true
 		l.inWindow += b.weight()
+	}
+	if budget := s.config.Budget; budget != nil {
+		budget.NoteSubmitted(s.now, serial)
 	}
 	s.yield.noteSubmitted(s.now, l.kind, b.bytes)
 	if s.polling && l.kind == Stream {
@@ -262,6 +276,7 @@ func (s *Scheduler[T]) Take(serial uint64) *Batch[T] {
 	}
 	l := b.lane
 	l.pool.batches--
+	l.pool.commands -= b.count
 	l.pool.bytes -= b.bytes
 	l.underWay -= b.weight()
 	l.leaveWindow(b)

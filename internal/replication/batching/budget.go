@@ -1,0 +1,44 @@
+package batching
+
+// Windows count bytes, which say nothing about the time that commands take. So each pool also keeps within the limit of
+// an admission.Budget. A pool whose commands all fit is not affected. A saturated one submits them in short batches,
+// each as soon as an earlier one is answered.
+
+// limit returns how many commands a pool may have under way.
+func (s *Scheduler[T]) limit(p *pool[T]) int {
+	others := s.config.Foreign() - p.commands
+	for i := range s.pools {
+		others += s.pools[i].commands
+	}
+	return s.config.Budget.Limit(others)
+}
+
+// exceeds reports whether so many commands are more than a pool may have under way.
+func (s *Scheduler[T]) exceeds(p *pool[T], commands int) bool {
+	budget := s.config.Budget
+	return budget != nil && commands > budget.Share() && commands > s.limit(p) // The share is much cheaper to get.
+}
+
+// saturated reports whether a pool has more commands than it may submit.
+func (s *Scheduler[T]) saturated(p *pool[T]) bool { return s.exceeds(p, p.commands+p.waiting) }
+
+// Saturated reports whether any commands must wait for the state machine.
+func (s *Scheduler[T]) Saturated() bool {
+	for i := range s.pools {
+		if s.saturated(&s.pools[i]) {
+			return true
+		}
+	}
+	return false
+}
+
+// fillsShortBatch reports whether the lane's pool is saturated, and so many commands are enough for a batch.
+func (l *Lane[T]) fillsShortBatch(commands int) bool {
+	return l.scheduler.saturated(l.pool) && commands >= l.scheduler.config.Budget.Batch()
+}
+
+// Stocked reports whether a further command in this lane would only wait behind the next batch of a saturated pool.
+func (l *Lane[T]) Stocked() bool { return l.fillsShortBatch(l.pool.waiting) }
+
+// Unanswered returns the number of commands in the lane's pool, submitted or not.
+func (l *Lane[T]) Unanswered() int { return l.pool.commands + l.pool.waiting }
