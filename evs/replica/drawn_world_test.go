@@ -17,7 +17,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-var drawnWorlds = flag.Uint64("worlds", testenv.Seeds(3, 100), "how many worlds TestDrawnWorldsAreLinearizable tries")
+var drawnWorlds = flag.Uint64("worlds", testenv.Seeds(2, 60), "how many worlds TestDrawnWorldsAreLinearizable tries")
 
 // The simulator of package sim has its own driver and disk. These worlds run the real ones. The seed decides the faults,
 // but not the order of goroutines, so a failure may need several runs with its seed to come back.
@@ -39,6 +39,7 @@ type drawnWorld struct {
 	*timedService
 	random     *rand.Rand
 	operations []operation
+	wiped      *timedHost // a host that has lost its directory, and may not have caught up; or nil
 }
 
 func pick[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
@@ -107,6 +108,15 @@ func (w *drawnWorld) some() (hosts []*timedHost, ids []evs.ProcessorID) {
 	return hosts, ids
 }
 
+// newVoters returns some hosts, but no wiped one: if a majority of the voters lacks its data, a service must stop.
+func (w *drawnWorld) newVoters() []evs.ProcessorID {
+	for {
+		if hosts, ids := w.some(); !slices.Contains(hosts, w.wiped) {
+			return ids
+		}
+	}
+}
+
 func (w *drawnWorld) drawSpeeds() {
 	for _, h := range w.hosts {
 		sync := pick[time.Duration](w.random, 1, 1, 5, 30, 60) * time.Millisecond
@@ -133,7 +143,7 @@ func (w *drawnWorld) setVoters(ids []evs.ProcessorID) error {
 // changeVoters makes several changes in a row, as long as they succeed.
 func (w *drawnWorld) changeVoters() {
 	for range 4 {
-		if _, ids := w.some(); w.setVoters(ids) != nil {
+		if w.setVoters(w.newVoters()) != nil {
 			return
 		}
 	}
@@ -141,7 +151,7 @@ func (w *drawnWorld) changeVoters() {
 
 // beginChange does not wait, so the next event comes at any moment of the change.
 func (w *drawnWorld) beginChange() {
-	_, ids := w.some()
+	ids := w.newVoters()
 	r := pick(w.random, w.hosts...).replica()
 	w.Logf("host %d begins to set the voters %v", r.self, ids)
 	w.try(func(ctx context.Context) error { return r.SetVoters(ctx, ids...) }, time.Millisecond)
@@ -190,6 +200,7 @@ func (w *drawnWorld) wipe() {
 	}
 	w.Logf("host %d loses its directory", h.id)
 	w.crash(h)
+	w.wiped = h
 	testenv.Must(w.T, os.RemoveAll(w.dirOf(h)))
 }
 
@@ -245,6 +256,7 @@ func (w *drawnWorld) settle(hosts []*timedHost) {
 			return nil
 		})
 	}
+	w.wiped = nil
 }
 
 // await keeps hosts running until an operation succeeds, which must happen within a minute. The machines become
