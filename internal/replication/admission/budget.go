@@ -13,15 +13,15 @@ const (
 	// periodTime is the work over which the speed of the state machine is measured.
 	periodTime = 50 * ms
 	// maxCommitTime bounds the budget after outages, which look like slow commits.
-	maxCommitTime = 1000 * ms
+	maxCommitTime = 500 * ms
 
 	// These hold until there are measurements.
 	initialRate       = 5.0 / ms
 	initialCommitTime = 200 * ms
 )
 
-// Budget limits the commands under way to those that keep the state machine busy: as many as it applies while a command is
-// committed, and a little more. All sources of all replicas share that.
+// Budget limits the commands under way to those that keep the state machine busy: as many as it applies during two
+// commits, and a little more. All sources of all replicas share that.
 type Budget struct {
 	rates    [3]float64 // commands per ns in the last periods; the highest counts, so that a rare slow command does not
 	measured bool       // whether a period has ended
@@ -94,5 +94,5 @@ func (b *Budget) update() {
 	slices.Sort(times[:])
 	commandsIn := func(time int64) int { return minShare + int(min(rate*float64(time), 1<<30)) }
 	b.share = commandsIn(shareTime)
-	b.total = commandsIn(shareTime + times[1]*5/4)
+	b.total = commandsIn(shareTime + 2*times[1]) // A command that just misses a sync waits for two.
 }

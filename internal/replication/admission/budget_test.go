@@ -26,15 +26,15 @@ func wantAbout(t *testing.T, what string, got, want int) {
 	}
 }
 
-func TestSourcesShareTheWorkOfOneCommit(t *testing.T) {
-	b := newMeasuredBudget(400 * ms)
+func TestSourcesShareTheWorkOfTwoCommits(t *testing.T) {
+	b := newMeasuredBudget(250 * ms)
 	wantAbout(t, "the limit of a lone source", b.Limit(0), 550)
 	wantAbout(t, "the limit beside others", b.Limit(300), 250)
 	wantAbout(t, "the limit beside a flood", b.Limit(1e6), 50)
 }
 
 func TestOutliersDoNotSetTheBudget(t *testing.T) {
-	b := newMeasuredBudget(8 * ms)
+	b := newMeasuredBudget(5 * ms)
 	b.NoteApplied(1, 1000*ms) // a slow command
 	b.NoteApplied(1, 80*ms)   // a pause for garbage collection
 	b.commit(20_000 * ms)     // an outage
@@ -42,7 +42,7 @@ func TestOutliersDoNotSetTheBudget(t *testing.T) {
 }
 
 func TestOutagesDoNotDisableTheBudget(t *testing.T) {
-	wantAbout(t, "the limit", newMeasuredBudget(60_000*ms).Limit(0), 1300)
+	wantAbout(t, "the limit", newMeasuredBudget(60_000*ms).Limit(0), 1050)
 }
 
 func TestBudgetFollowsTheMachine(t *testing.T) {

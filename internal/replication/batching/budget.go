@@ -1,8 +1,8 @@
 package batching
 
 // Windows count bytes, which say nothing about the time that commands take. So each pool also keeps within the limit of
-// an admission.Budget. A pool whose commands all fit is not affected. A saturated one submits them in short batches,
-// each as soon as an earlier one is answered.
+// an admission.Budget. A pool whose commands all fit is not affected. A saturated one is paced: it submits them in
+// short batches, each as soon as there is room.
 
 // limit returns how many commands a pool may have under way.
 func (s *Scheduler[T]) limit(p *pool[T]) int {
@@ -22,23 +22,34 @@ func (s *Scheduler[T]) exceeds(p *pool[T], commands int) bool {
 // saturated reports whether a pool has more commands than it may submit.
 func (s *Scheduler[T]) saturated(p *pool[T]) bool { return s.exceeds(p, p.commands+p.waiting) }
 
-// Saturated reports whether any commands must wait for the state machine.
-func (s *Scheduler[T]) Saturated() bool {
+// paced reports whether a pool submits short batches.
+func (s *Scheduler[T]) paced(p *pool[T]) bool { return p.staysPaced || s.saturated(p) }
+
+// updatePacing keeps a pool paced until it has a third of its limit. At each return to long batches, the next commands
+// wait for all that are under way, so a load near the limit would have twice the latency now and then.
+func (s *Scheduler[T]) updatePacing(p *pool[T]) {
+	p.staysPaced = s.paced(p) && s.exceeds(p, 3*(p.commands+p.waiting))
+}
+
+// Paced reports whether any batches are kept short, because the state machine limits the service.
+func (s *Scheduler[T]) Paced() bool {
 	for i := range s.pools {
-		if s.saturated(&s.pools[i]) {
+		if s.paced(&s.pools[i]) {
 			return true
 		}
 	}
 	return false
 }
 
-// fillsShortBatch reports whether the lane's pool is saturated, and so many commands are enough for a batch.
+// fillsShortBatch reports whether the lane's pool is paced, and so many commands are enough for a batch.
 func (l *Lane[T]) fillsShortBatch(commands int) bool {
-	return l.scheduler.saturated(l.pool) && commands >= l.scheduler.config.Budget.Batch()
+	return l.scheduler.paced(l.pool) && commands >= l.scheduler.config.Budget.Batch()
 }
 
 // Stocked reports whether a further command in this lane would only wait behind the next batch of a saturated pool.
-func (l *Lane[T]) Stocked() bool { return l.fillsShortBatch(l.pool.waiting) }
+func (l *Lane[T]) Stocked() bool {
+	return l.scheduler.saturated(l.pool) && l.fillsShortBatch(l.pool.waiting)
+}
 
 // Unanswered returns the number of commands in the lane's pool, submitted or not.
 func (l *Lane[T]) Unanswered() int { return l.pool.commands + l.pool.waiting }

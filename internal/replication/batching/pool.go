@@ -6,9 +6,10 @@ type pool[T any] struct {
 	limited      bool       // whether poolBatches and poolBytes apply
 	due, filling []*Lane[T] // the lanes in these states, in the order of their turns
 
-	batches, bytes int // number and size of the submitted batches without an answer
-	commands       int // number of requests in them
-	waiting        int // number of requests that are not submitted
+	batches, bytes int  // number and size of the submitted batches without an answer
+	commands       int  // number of requests in them
+	waiting        int  // number of requests that are not submitted
+	staysPaced     bool // whether the pool was saturated, and still has many requests
 }
 
 const (

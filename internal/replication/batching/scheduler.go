@@ -221,6 +221,7 @@ func (s *Scheduler[T]) NoteSubmitted(b *Batch[T], serial uint64) {
 	l.pool.batches++
 	l.pool.waiting -= b.count
 	l.pool.commands += b.count
+	s.updatePacing(l.pool)
 	l.pool.bytes += b.bytes
 	l.underWay += b.weight()
 	l.results.underWay += b.count
@@ -277,6 +278,7 @@ func (s *Scheduler[T]) Take(serial uint64) *Batch[T] {
 	l := b.lane
 	l.pool.batches--
 	l.pool.commands -= b.count
+	s.updatePacing(l.pool)
 	l.pool.bytes -= b.bytes
 	l.underWay -= b.weight()
 	l.leaveWindow(b)
