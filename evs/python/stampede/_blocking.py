@@ -22,6 +22,10 @@ _Self = TypeVar("_Self", bound="_Resource")
 class _Resource:
     _driver: ThreadDriver
 
+    def __del__(self) -> None:
+        if hasattr(self, "_driver"):  # __init__ may have failed
+            self._driver.drop(f"stampede.{type(self).__name__}")
+
     def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
         """Waits until what was sent has been accepted, and disconnects. Raises if something may be lost."""
         self._driver.close(timeout)

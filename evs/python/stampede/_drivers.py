@@ -17,8 +17,10 @@ import math
 import os
 import select
 import struct
+import sys
 import threading
 import time
+import warnings
 from abc import ABC, abstractmethod
 from collections import OrderedDict
 from collections.abc import Callable, Generator
@@ -53,6 +55,7 @@ class Protocol(ABC):
         self.reported = False  # whether error has been raised
         self.trouble = ""  # recent failures, for the text of a timeout
         self.answered: list[int] = []  # numbers of the answered requests whose operations have yet to be resumed
+        self._dropped: Operation[None] | None = None  # finish, if the program has dropped the object unclosed
         self._pid = os.getpid()
 
     def inherited(self) -> bool:
@@ -75,7 +78,22 @@ class Protocol(ABC):
         """Says what may be lost without finish, even if all outgoing bytes are written."""
         return ""
 
+    def drop(self) -> None:
+        """Makes advance close the connection as soon as that loses nothing."""
+        self._dropped = self.finish()
+
     def advance(self) -> None:
+        self._exchange()
+        if not self._dropped:
+            return
+        try:
+            if next(self._dropped, None):
+                return
+        except Error as error:
+            log.warning("stampede: %s", error)
+        self.abort(ClosedError("this object is closed"))
+
+    def _exchange(self) -> None:
         if not self.streams and self.deadline == math.inf:  # not open yet, or aborted
             return
         try:
@@ -181,6 +199,48 @@ def _drain(streams: list[Stream], timeout: float) -> None:
         stream.close()
 
 
+def _warn_unclosed(name: str) -> None:
+    warnings.warn(f"unclosed {name}: call close, or use a with statement", ResourceWarning, stacklevel=4)
+
+
+class _WorkerExit:
+    """Closes the open objects when a forked worker of multiprocessing ends, because that skips atexit."""
+
+    def __init__(self) -> None:
+        self.drivers: set[ThreadDriver] = set()
+        self._pid = 0  # the process in which the finalizer is registered
+        self._started = threading.Lock()
+
+    def add(self, driver: ThreadDriver) -> None:
+        multiprocessing = sys.modules.get("multiprocessing")
+        util = sys.modules.get("multiprocessing.util")
+        if not (multiprocessing and util and multiprocessing.parent_process()):
+            return
+        self.drivers.add(driver)
+        if self._pid != os.getpid() and multiprocessing.get_start_method(allow_none=True) != "spawn":
+            self._pid = os.getpid()
+            util.Finalize(None, self._start, exitpriority=0)
+
+    def _start(self) -> None:
+        # A worker runs its finalizers before it waits for its threads, which may still use the objects.
+        if self.drivers and self._started.acquire(blocking=False):
+            threading.Thread(target=self._close_last, name="stampede close", daemon=False).start()
+
+    def _close_last(self) -> None:
+        me = threading.current_thread()
+        while others := [t for t in threading.enumerate() if t is not me and not t.daemon and t.is_alive()]:
+            others[0].join()
+        for driver in list(self.drivers):
+            try:
+                driver.close(CLOSE_TIMEOUT)
+            except Error as error:
+                log.warning("stampede: %s", error)
+
+
+_worker_exit = _WorkerExit()
+_DROPPED = b"d"  # in the pipe of a ThreadDriver; other bytes only wake it
+
+
 class ThreadDriver:
     """Runs operations on the calling threads, and I/O on a thread of its own, which no signal handler interrupts."""
 
@@ -200,6 +260,7 @@ class ThreadDriver:
             self._stop()
             raise
         atexit.register(self.close, CLOSE_TIMEOUT)
+        _worker_exit.add(self)
 
     def run(self, operation: Operation[T], timeout: float | None, put_back: Callable[[T], None] | None = None) -> T:
         """Runs an operation. If an exception comes between its end and the return, put_back gets the result."""
@@ -241,6 +302,12 @@ class ThreadDriver:
             finally:
                 self._stop()
 
+    def drop(self, name: str) -> None:
+        """Closes in the background. It takes no lock, because the garbage collector can call it anywhere."""
+        if not self._stopping and not self._protocol.inherited():
+            os.write(self._pipe[1], _DROPPED)
+            _warn_unclosed(name)
+
     @staticmethod
     def _resume(waiter: threading.Lock) -> None:
         if waiter.locked():
@@ -268,14 +335,17 @@ class ThreadDriver:
                     self._protocol.abort(ClosedError("this object is closed"))
                 self._protocol.advance()
                 self._waiters.resume()
-                if self._stopping:
+                if isinstance(self._protocol.error, ClosedError):
+                    self._stopping = True
                     break
                 for stream in self._protocol.streams:
                     if interest := stream.interest():
                         poller.register(stream.socket, interest)
                 seconds = _remaining(self._protocol.deadline)
-            if self._pipe[0] in dict(poller.poll(seconds * 1000)):
-                os.read(self._pipe[0], 64)
+            if self._pipe[0] in dict(poller.poll(seconds * 1000)) and _DROPPED in os.read(self._pipe[0], 64):
+                self._protocol.drop()
+        atexit.unregister(self.close)
+        _worker_exit.drivers.discard(self)
         for end in self._pipe:
             os.close(end)
 
@@ -350,6 +420,17 @@ class LoopDriver:
             finally:
                 self._drain_in_background()
                 self._stop()
+
+    def drop(self, name: str) -> None:
+        """Closes in the background. The garbage collector can call it on any thread."""
+        if not self._loop or not self._is_open():
+            return
+        self._protocol.drop()
+        try:
+            self._loop.call_soon_threadsafe(self._advance)
+        except RuntimeError:  # the loop is closed
+            self._protocol.abort(ClosedError("this object is closed"))
+        _warn_unclosed(name)
 
     def _is_open(self) -> bool:
         return bool(self._loop) and not self._protocol.inherited() and not isinstance(self._protocol.error, ClosedError)

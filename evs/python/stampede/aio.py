@@ -29,6 +29,10 @@ _Self = TypeVar("_Self", bound="_Resource")
 class _Resource:
     _driver: LoopDriver
 
+    def __del__(self) -> None:
+        if hasattr(self, "_driver"):  # __init__ may have failed
+            self._driver.drop(f"stampede.aio.{type(self).__name__}")
+
     async def close(self, timeout: float | None = CLOSE_TIMEOUT) -> None:
         """While its task handles a cancellation, close without a timeout waits only briefly, and raises no Error."""
         if timeout is CLOSE_TIMEOUT and isinstance(sys.exc_info()[1], asyncio.CancelledError):
