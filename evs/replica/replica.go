@@ -118,6 +118,10 @@ type Options struct {
 	// applies and answers commands without waking another thread. Nothing else changes, also if the Machine is slow.
 	// Each replica can choose for itself. See docs/latency.md.
 	Spin bool
+	// MaxConnections is how many connections of outside clients the replica serves, on all its listeners together. At
+	// the limit, idle connections of a client.Reader give way to new ones. Default: 1,024. Each connection needs a file
+	// descriptor and memory (see Serve), and the heartbeats of 1,000 idle sessions take about 0.4 of a core.
+	MaxConnections int
 }
 
 // Errors that a program can tell apart with errors.Is.
@@ -241,7 +245,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 		r.spinner = newSpinner(d, r.handle, r.events, r.machine.work)
 		d.callers.waiter = &r.spinner.waiter
 	}
-	r.server.init()
+	r.server.init(o)
 }
 
 func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
@@ -254,6 +258,9 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	}
 	if err := checkName(o.Name); err != nil {
 		return fmt.Errorf("Options.Name: %w", err)
+	}
+	if o.MaxConnections < 0 {
+		return fmt.Errorf("Options.MaxConnections is %d: it must be positive, or 0 for the default", o.MaxConnections)
 	}
 	if o.LogBytes < 0 || o.LogBytes > 1<<40 {
 		return fmt.Errorf("Options.LogBytes is %d: it must be from 0 to 1 TiB", o.LogBytes)

@@ -1,11 +1,14 @@
 package replica
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,6 +49,7 @@ func AllowAll(net.Conn) Access {
 }
 
 const (
+	// maxConnections is the default of Options.MaxConnections.
 	maxConnections    = 1024
 	sessionsPerSecond = 100
 	// maxLongFrames is how many connections at a time may hold a command of more than port.BufferBytes that is not submitted yet.
@@ -62,19 +66,28 @@ type server struct {
 	longFrames  chan struct{} // semaphore that limits how many connections may buffer a long command; see maxLongFrames
 	longAnswers chan struct{} // semaphore; see maxLongAnswers
 	refusals    refusalLog
+	slots       connectionSlots
+	handshakes  handshakeGate
 
 	mu       sync.Mutex
 	second   time.Time // start of the present one-second window of the rate limit on new sessions
 	sessions int
 }
 
-func (s *server) init() {
+func (s *server) init(o *Options) {
+	s.slots.limit = cmp.Or(o.MaxConnections, maxConnections)
+	s.slots.holders = map[*connection]bool{}
+	s.handshakes.free = max(1, runtime.GOMAXPROCS(0)/2)
 	s.longFrames, s.longAnswers = make(chan struct{}, maxLongFrames), make(chan struct{}, maxLongAnswers)
 }
 
 // Serve serves clients outside the cluster on l: see package client, and docs/port.md. For TLS, wrap the listener with tls.NewListener.
 // Serve calls allow once for each connection, after the handshake, so allow can examine the client's certificate. All but backups need
 // a service at version 1 or later. Options.Logger gets the reason when a client is refused.
+//
+// Only a few TLS handshakes compute at a time, so returning clients do not starve the connected ones. That needs the TLS
+// listener to be the outermost one. Unless it wraps plain TCP connections on Linux, Serve can only pace the handshakes.
+// The callbacks of its tls.Config should be quick, because each holds up other handshakes for up to 200 ms.
 //
 // Serve returns when ctx or the replica ends, or l fails, and the error says which. It closes l and the connections first. A replica may
 // serve several listeners.
@@ -127,23 +140,28 @@ func (r *Replica) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return near, nil
 }
 
-// admit returns the function that serves a new connection until ctx ends. Beyond maxConnections, that function only reports the limit.
-// Beyond twice as many, admit closes the connection and returns nil.
+// admit returns the function that serves a new connection until ctx ends. Beyond Options.MaxConnections, there is
+// room for connections that are in their handshake, or are told of the limit. Beyond that, admit closes the connection
+// and returns nil.
 func (r *Replica) admit(ctx context.Context, conn net.Conn, allow func(net.Conn) Access) (run func()) {
-	n := r.server.connections.Add(1)
-	if n > 2*maxConnections {
+	slots := &r.server.slots
+	if excess := int(r.server.connections.Add(1)) - slots.limit; excess > max(slots.limit, maxConnections) {
 		r.server.connections.Add(-1)
 		r.server.refused.Add(1)
 		port.Close(conn)
 		return nil
 	}
+	c := &connection{r: r, conn: conn, frames: port.Reader{In: conn, Reuse: true}, writing: make(chan struct{}, 1)}
+	c.ctx, c.end = context.WithCancelCause(ctx)
+	if _, secure := conn.(*tls.Conn); !secure { // a client may have several handshakes in progress
+		slots.take(c)
+	}
 	return func() {
 		defer r.server.connections.Add(-1)
+		defer slots.release(c)
 		defer port.Close(conn)
 		defer context.AfterFunc(ctx, func() { port.Close(conn) })()
-		c := &connection{r: r, conn: conn, frames: port.Reader{In: conn, Reuse: true}, writing: make(chan struct{}, 1)}
-		c.ctx, c.end = context.WithCancelCause(ctx)
-		c.end(c.serve(allow, n > maxConnections))
+		c.end(c.serve(allow))
 		c.running.Wait()
 		c.report(context.Cause(c.ctx))
 	}

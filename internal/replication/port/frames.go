@@ -40,12 +40,15 @@ const (
 	TypeError
 	TypeQuery
 	TypeEnd
+	TypeBatch
+	TypeRefusal
+	TypeCut
 )
 
 // fixedBytes is the length of the fields of fixed size, by type.
 var fixedBytes = [...]int{
 	TypeHello: 52, TypeCommand: 8, TypeAck: 8, TypeWelcome: 44, TypeHeartbeat: 12, TypeResult: 8, TypeEvent: 20,
-	TypeError: 1, TypeEnd: 12,
+	TypeError: 1, TypeEnd: 12, TypeRefusal: 1, TypeCut: 0,
 }
 
 // Frame is a frame that a Reader has returned. It has at least the fixed fields of its type.
@@ -180,7 +183,7 @@ func (f Frame) Hello() (Hello, error) {
 type Welcome struct {
 	History    uint64
 	Session    Session
-	Last       uint64 // sequence number of the session's last applied command, if the client asked to retire (close) the session; otherwise 0
+	Last       uint64 // sequence number of the session's last applied command, if the client asked to retire (close) the session; TakesBatches for queries; otherwise 0
 	MaxCommand uint32
 }
 
@@ -228,12 +231,14 @@ func Errorf(code Code, format string, args ...any) error {
 func (e *Error) Error() string { return e.Text }
 
 // Append appends e as a frame, which is short enough to precede the welcome.
-func (e *Error) Append(b []byte) []byte {
+func (e *Error) Append(b []byte) []byte { return e.appendAs(b, TypeError) }
+
+func (e *Error) appendAs(b []byte, t Type) []byte {
 	text := e.Text[:min(len(e.Text), MaxHello-2)]
-	return append(append(appendHead(b, TypeError, len(text)), byte(e.Code)), text...)
+	return append(append(appendHead(b, t, len(text)), byte(e.Code)), text...)
 }
 
-// Err parses a frame of TypeError. An unknown code counts as Invalid.
+// Err parses a frame of TypeError or TypeRefusal. An unknown code counts as Invalid.
 func (f Frame) Err() error {
 	code := Code(f.fields[0])
 	if code < Unavailable || code > Forgotten {

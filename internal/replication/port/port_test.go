@@ -148,3 +148,26 @@ func TestFramesOfAllSizesSurviveTheBuffers(t *testing.T) {
 		}
 	}
 }
+
+// The queries that are read from a batch give the same batch again.
+func FuzzBatch(f *testing.F) {
+	f.Add([]byte("\x01\x00\x00\x00a\x00\x00\x00\x00"))
+	f.Add([]byte("\x01\x00\x00\x00a\xff\xff\xff\xff"))
+	f.Add(append(le.AppendUint32(nil, MaxQuery), make([]byte, MaxQuery+4)...))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		var frame []byte
+		for query, rest, err := NextQuery(body); err == nil; query, rest, err = NextQuery(rest) {
+			read := body[:len(body)-len(rest)]
+			var fits bool
+			if frame, fits = AppendToBatch(frame, query); fits != (len(read) <= MaxBatchBytes) {
+				t.Fatalf("a batch of %d bytes fits: %v", len(read), fits)
+			}
+			if !fits {
+				return
+			}
+			if FrameBytes(frame) != len(frame) || frame[4] != 12 || !bytes.Equal(frame[5:], read) {
+				t.Fatalf("%x is encoded as %x", read, frame)
+			}
+		}
+	})
+}
