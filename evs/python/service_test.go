@@ -35,7 +35,7 @@ func (n *numberer) Step(s *replica.Step, command []byte) []byte {
 	return fmt.Appendf(nil, "%d %s", n.count, command)
 }
 
-// query answers with the number of commands and the text of the query. It refuses "forbidden".
+// query answers with the number of commands and the text of the query. It refuses "forbidden", and never answers "hang".
 func (n *numberer) query(query []byte) func(io.Writer) error {
 	if string(query) == "forbidden" {
 		return nil
@@ -45,6 +45,9 @@ func (n *numberer) query(query []byte) func(io.Writer) error {
 		answer = bytes.Repeat(answer, 1<<20)
 	}
 	return func(w io.Writer) error {
+		if string(query) == "hang" {
+			select {}
+		}
 		_, err := w.Write(answer)
 		return err
 	}

@@ -57,6 +57,7 @@ class Link(Stream):
         super().__init__(sock)
         self.place = place
         self.heard = self._began = now  # when the peer last showed progress
+        self.connected = False  # whether the peer has accepted the connection
         self.answering = False  # whether a frame has arrived
         self.welcome: bytes | None = None
         self.failure: Failure | None = None
@@ -79,6 +80,7 @@ class Link(Stream):
         if number := self.socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
             raise OSError(number, os.strerror(number))
         self._progressed = True
+        self.connected = True
         if tls:
             self.socket = secure = tls.wrap_socket(self.socket, server_hostname=name, do_handshake_on_connect=False)
             while awaited := _continue_handshake(secure):

@@ -7,6 +7,7 @@ import math
 import time
 from collections import OrderedDict, deque
 from dataclasses import dataclass
+from operator import attrgetter
 from struct import pack, unpack_from
 
 from ._drivers import Operation
@@ -19,6 +20,7 @@ from ._stream import Bytes, printable, to_bytes
 _DATA, _QUERY, _END, _BATCH, _REFUSAL, _CUT = 8, 10, 11, 12, 13, 14
 _QUERIES = 5  # the purpose in the hello
 _MAX_QUERY = 1 << 16
+_MAX_BATCH = 256  # queries; those after a cut are sent again, so more would waste time if they are slow
 _MAX_BATCH_BYTES = 4 + _MAX_QUERY
 _MAX_STALLS = 3  # how often a replica may stall during a query before the query is given up
 _MAX_CONNECTIONS = 16
@@ -30,6 +32,7 @@ _OVERLOAD = 1.0  # seconds for which the newest queries go first, after a caller
 @dataclass(eq=False)
 class _Query:
     data: bytes
+    arrived: float
     outcome: Answer | Error | None = None
     abandoned: bool = False  # whether its caller no longer waits
     long: bool = False  # whether a replica has said that its answer must wait for a turn
@@ -46,13 +49,13 @@ class _Lane:
     def __init__(self, link: Link, history: str) -> None:
         self.link = link
         self.history = history
-        self.max_batch: int = unpack_from("<32xQ", link.welcome or b"")[0]  # 0 if the replica takes no batches
+        self.takes_batches = bool(unpack_from("<32xQ", link.welcome or b"")[0] & 1)
         self.batch: deque[_Query] = deque()  # the unanswered queries
         self.answer = io.BytesIO()  # what has arrived for the first of them
         self.sent = 0.0  # when the batch was sent
 
     def send(self, batch: list[_Query], now: float) -> None:
-        if self.max_batch and not batch[0].long:
+        if self.takes_batches and not batch[0].long:
             kind, body = _BATCH, b"".join([pack("<I", len(query.data)) + query.data for query in batch])
         else:
             kind, body = _QUERY, batch[0].data
@@ -132,13 +135,14 @@ class Querying(Connecting):
     def _send(self, now: float) -> None:
         for lane in self._lanes:
             if not lane.batch and (queue := self._next_queue()):
-                lane.send(self._take(queue, lane.max_batch, now), now)
+                lane.send(self._take(queue, lane, now), now)
 
-    def _take(self, queue: OrderedDict[_Query, None], limit: int, now: float) -> list[_Query]:
-        """Removes the next batch from a queue."""
+    def _take(self, queue: OrderedDict[_Query, None], lane: _Lane, now: float) -> list[_Query]:
+        """Removes the next batch of a connection from a queue."""
         # While callers give up, the oldest queries would be answered too late. They get a share, so that none starves.
         self._batches += 1
-        newest_first = now < self._gave_up + _OVERLOAD and self._batches % 8
+        newest_first = now < self._gave_up + _OVERLOAD and self._batches % 8 != 0
+        limit = _MAX_BATCH if lane.takes_batches else 1
         batch: list[_Query] = []
         size = 0
         for query in reversed(queue) if newest_first else queue:
@@ -151,14 +155,17 @@ class Querying(Connecting):
             del queue[query]
         return batch
 
-    def _put_back(self, query: _Query) -> None:
-        if query.abandoned:
-            return
-        if query.long:
-            self._waiting_long[query] = None
-        else:
-            self._waiting[query] = None
-            self._waiting.move_to_end(query, last=False)
+    def _put_back(self, queries: list[_Query]) -> None:
+        """Puts queries back into their places in the queue."""
+        waiting = list(self._waiting)
+        for query in queries:
+            if query.abandoned:
+                continue
+            if query.long:
+                self._waiting_long[query] = None
+            else:
+                waiting.append(query)
+        self._waiting = OrderedDict.fromkeys(sorted(waiting, key=attrgetter("arrived")))
 
     def _complete(self, query: _Query, outcome: Answer | Error) -> None:
         query.outcome = outcome
@@ -179,15 +186,14 @@ class Querying(Connecting):
         if kind == _DATA and not lane.batch[0].abandoned:
             lane.answer.write(body)
         elif kind == _CUT:
-            while len(lane.batch) > 1:
-                self._put_back(lane.batch.pop())
+            self._put_back([lane.batch.pop() for _ in range(len(lane.batch) - 1)])
         elif kind in (_END, _REFUSAL):
             query = lane.batch.popleft()
             if kind == _END:
                 self._complete(query, Answer(lane.answer.getvalue(), Position(lane.history, *unpack_from("<QI", body))))
             elif body[0] == UNAVAILABLE:
                 query.long = True
-                self._put_back(query)
+                self._put_back([query])
             else:
                 self._complete(query, error_of(body[0], printable(body[1:])))
             lane.answer = io.BytesIO()
@@ -206,15 +212,14 @@ class Querying(Connecting):
             self._close_idle(lane)
         # The query may be the cause if the replica gives no reason, or that with which 0.4.0 ends a slow query.
         suspect = failure.code == FAILED or failure.text.endswith("more than a second behind the others")
-        for query in reversed(lane.batch):
+        for query in lane.batch:
             if suspect and now >= lane.sent + self._service.silence:
                 query.stalls += 1
-            if query.stalls < _MAX_STALLS:
-                self._put_back(query)
-                continue
-            cure = "make it cheaper, raise silence, or upgrade those of Stampede 0.4.0"
-            text = f"replicas have stalled {query.stalls} times during this query: {cure}: {failure.text}"
-            self._complete(query, Error(text))
+            if query.stalls == _MAX_STALLS:
+                cure = "make it cheaper, raise silence, or upgrade those of Stampede 0.4.0"
+                text = f"replicas have stalled {query.stalls} times during this query: {cure}: {failure.text}"
+                self._complete(query, Error(text))
+        self._put_back([query for query in lane.batch if not query.outcome])
 
     def _close_idle(self, failed: _Lane) -> None:
         """Closes the idle connections to a replica that has failed. Each would cost another timeout."""
@@ -223,7 +228,7 @@ class Querying(Connecting):
                 self._close(lane)
 
     def query(self, data: Bytes) -> Operation[Answer]:
-        query = _Query(to_bytes(data))
+        query = _Query(to_bytes(data), time.monotonic())
         if len(query.data) > _MAX_QUERY:
             raise ValueError(f"a query has {len(query.data)} bytes, and can have {_MAX_QUERY}")
         if self.error:

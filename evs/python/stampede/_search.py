@@ -22,6 +22,8 @@ _PAUSE_DOUBLING = 0.5  # the pause between rounds doubles in this time
 _MAX_PAUSE = 0.8
 _FALLBACK_DELAY = 0.3  # before a name's other IP version is tried
 _MAX_ATTEMPTS = 6  # connections that are being opened at a time
+_CROWDED_ATTEMPTS = 3  # while so many wait for TLS replicas, one of them is repeated only after _CROWDED_PAUSE
+_CROWDED_PAUSE = 1.0
 ATTEMPT_TIMEOUT = 15.0  # how long a silent attempt continues beside later ones
 _REFUSAL_PATIENCE = 10.0  # how long a client that has worked retries refusals, in case an address is a load balancer
 _HELLO_PATIENCE = 0.5  # the same if it has several addresses, and the refusals are error frames
@@ -304,10 +306,23 @@ class Search:
         turn = self._turns[address]
         while turn.hosts and not (self._is_awaited(address) and self._wait_for(turn.fallback_at, now)):
             host = turn.hosts.pop(0)
+            if self._is_queued_at(Place(address, host), now):
+                continue
             falls_back = turn.hosts and _is_ipv6(turn.hosts[0]) != _is_ipv6(host)
             turn.fallback_at = now + _FALLBACK_DELAY if falls_back else math.inf
             self._make_room()
             self._connect(Place(address, host), now)
+
+    def _is_queued_at(self, place: Place, now: float) -> bool:
+        """Reports whether the client seems to wait at a place behind the TLS handshakes of a crowd.
+
+        Another attempt would then only cost CPU time. A working replica ends that wait after HELLO_TIMEOUT.
+        """
+        links = [link for link in self.links() if self._service.tls and link.connected]
+        if len(links) < _CROWDED_ATTEMPTS or all(link.place != place for link in links):
+            return False
+        waits = [now - link.heard for link in links]
+        return min(waits) < _CROWDED_PAUSE and max(waits) < HELLO_TIMEOUT + _CROWDED_PAUSE
 
     def _connect(self, place: Place, now: float) -> None:
         try:

@@ -2,6 +2,7 @@
 
 import math
 import socket
+import ssl
 import struct
 import unittest
 from concurrent.futures import Future
@@ -25,13 +26,14 @@ BUSY, INVALID, DENIED, ALERT = (0, error(1)), (0, error(2)), (0, error(3)), (0, 
 class World:
     """Runs a search for up to 30 s. names has the seconds that each lookup takes, and its IP addresses."""
 
-    def __init__(self, addresses, replica, names=None, origin=None, silence=0.3):
+    def __init__(self, addresses, replica, names=None, origin=None, **options):
         self.now, self.events, self.dials, self.most_attempts, self.outcome = 0.0, [], [], 0, None
-        service = Service([f"{address}:1" for address in addresses], silence=silence)
+        service = Service([f"{address}:1" for address in addresses], **options)
         search = _search.Search(service, origin or _search.Origin(), b"", 0)
 
         def open_link(link, name, *_):
             self.dials.append((self.now, name))
+            link.connected = True
             delay, answer = replica(link.place.host, self.now)
             field, value = ("ended", answer) if isinstance(answer, str) else ("incoming", bytearray(answer))
             self.events.append((self.now + delay, lambda: setattr(link, field, value)))
@@ -89,6 +91,11 @@ class Searching(unittest.TestCase):
         self.check(world, "127.0.0.2", 3.3)
         self.assertEqual(world.most_attempts, 6)
         self.check(fixed(*[FROZEN] * 8, GOOD), "127.0.0.9", 2.4)
+
+    def test_waiting_handshakes_are_seldom_repeated(self):
+        world = fixed(FROZEN, FROZEN, FROZEN, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+        self.assertLessEqual(sum(at < 5 for at, _ in world.dials), 7)
+        self.assertGreater(len(world.dials), 40)
 
     def test_pauses_grow_and_differ(self):
         times = [[at for at, _ in fixed(BUSY).dials if at > 10] for _ in range(2)]

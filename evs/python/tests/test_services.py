@@ -286,6 +286,64 @@ class Programs(WithService):
 
         asyncio.run(main())
 
+    def test_tasks_share_a_reader(self):
+        async def main():
+            async with stampede.aio.Reader(self.service, timeout=LONG) as reader:
+                (link,) = reader._querying.streams
+                queries = [b"forbidden", *texts(100), b"hang", b"long", *texts(400, 300)]
+                tasks = [asyncio.ensure_future(reader.query(query)) for query in queries]
+                while not reader._querying._batches:
+                    await asyncio.sleep(0)
+                self.assertLess(len(reader._querying._waiting), 400)  # the others were sent together
+                tasks[1].cancel()
+                with self.assertRaises(stampede.DeniedError):
+                    await tasks[0]
+                for query, task in zip(queries[2:], tasks[2:]):
+                    if query != b"hang":
+                        self.assertTrue((await task).data == (b"0 " + query) * (1 << 20 if query == b"long" else 1))
+                self.assertIn(link, reader._querying.streams)
+                self.assertTrue(tasks[101].cancel())
+
+        asyncio.run(main())
+
+    def test_a_dropped_client_finishes_its_commands_and_is_released(self):
+        follower = self.open("Follower", self.service)
+        client = stampede.Client(self.service, timeout=LONG)
+        thread, (link,) = client._driver._thread, client._commands.streams
+        client.submit(b"blocking")
+        with self.assertWarnsRegex(ResourceWarning, "unclosed stampede.Client"):
+            del client
+        thread.join()
+        self.assertEqual(link.socket.fileno(), -1)
+
+        async def main():
+            client = await stampede.aio.Client(self.service, timeout=LONG)
+            commands = client._commands
+            await client.submit(b"asyncio")
+            with self.assertWarnsRegex(ResourceWarning, "unclosed stampede.aio.Client"):
+                del client
+            while not commands.error:
+                await asyncio.sleep(0.005)
+            self.assertEqual(commands.streams, [])
+
+        asyncio.run(main())
+        self.assertEqual([follower.receive().data for _ in range(2)], [b"blocking", b"asyncio"])
+
+    def test_a_forked_worker_closes_its_client_after_its_threads(self):
+        self.python(f"""
+import multiprocessing, threading, stampede
+def submit():
+    threading.main_thread().join()
+    for _ in range(50):
+        client.submit(b"x")
+def work():
+    global client
+    client = stampede.Client(stampede.Service({self.addresses}, silence={LONG}), timeout=None)
+    threading.Thread(target=submit).start()
+multiprocessing.get_context("fork").Process(target=work).start()
+""")
+        self.assertEqual(self.open("Reader", self.service).query(b"").data, b"50 ")
+
 
 class Refusals(Case):
     def test_what_servers_say_while_connecting(self):

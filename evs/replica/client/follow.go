@@ -58,7 +58,7 @@ func follow(ctx context.Context, o Options, at *Position, topics []uint64, yield
 		if err != nil {
 			return err
 		}
-		history, at.History = conn.welcome.History, formatHistory(conn.welcome.History)
+		history, at.History = conn.welcome.History, conn.history
 		if again, err := conn.events(ctx, at, o.Passed, yield); !again {
 			return err
 		}

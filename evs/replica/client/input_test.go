@@ -48,6 +48,7 @@ func TestBadInput(t *testing.T) {
 		{"an endless frame", hello + "\xff\xff\xff\xff" + strings.Repeat("x", 1<<20), "length 4294967295"},
 		{"a command among queries", queries + frame(port.TypeCommand, 1), "expected a query"},
 		{"a long query", queries + string(port.AppendQuery(nil, make([]byte, port.MaxQuery+1))), "1 to 65537"},
+		{"an empty batch", queries + "\x01\x00\x00\x00\x0c", "does not fit its queries"},
 		{"half a length", hello + "\x09", "stalled for 5s"},
 		{"half a long command", hello + string(long[:200_000]), "stalled for 5s"},
 	}

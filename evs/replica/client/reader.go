@@ -5,33 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strings"
-	"sync"
 	"time"
 
 	"stampede/internal/replication/port"
 )
 
-// maxQueries is how many queries of a Reader are in flight. Each takes one of the 1,024 connections of a replica.
-const maxQueries = 16
+// maxLongAnswers is how many long answers a Reader receives at a time, each on a connection of its own.
+const maxLongAnswers = 16
 
 // maxStalls is how often a replica may stall during a query before the query is given up.
 const maxStalls = 3
 
 // Reader queries the state of a service: see replica.Access.Query. It has no session, and its queries write nothing to
-// the log. Any goroutine may call its methods. Up to 16 queries are in flight, each on a connection that is kept for
-// later ones; further queries wait.
+// the log. Any goroutine may call its methods. Concurrent queries share up to 16 connections, on which those that wait are
+// sent together. Up to 16 answers of 64 KiB or more get a further connection each, so they do not hold up short ones.
 type Reader struct {
-	options Options
-	slots   chan struct{} // semaphore; see maxQueries
-	open    context.Context
-	close   context.CancelFunc
-
-	mu       sync.Mutex
-	idle     []*conn // the most recently used one is last
-	place    place   // the place that has answered last, at which the search for a replica begins
-	welcomed bool    // see dialer
+	pool        pool
+	longAnswers chan struct{} // semaphore; see maxLongAnswers
+	close       context.CancelFunc
 }
 
 // NewReader returns a Reader, which connects at its first query.
@@ -40,8 +32,9 @@ func NewReader(o Options) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{options: d.Options, slots: make(chan struct{}, maxQueries)}
-	r.open, r.close = context.WithCancel(context.Background())
+	r := &Reader{pool: pool{dialer: d}, longAnswers: make(chan struct{}, maxLongAnswers)}
+	r.pool.open, r.close = context.WithCancel(context.Background())
+	d.wanted = r.pool.wantsConn
 	return r, nil
 }
 
@@ -57,15 +50,9 @@ func (r *Reader) Query(ctx context.Context, query []byte, w io.Writer) (Position
 	if len(query) > port.MaxQuery {
 		return Position{}, fmt.Errorf("%w: it has %d bytes, and can have %d", ErrTooLarge, len(query), port.MaxQuery)
 	}
-	if r.open.Err() != nil {
-		return Position{}, ErrClosed
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(r.open, cancel)()
-	at, err := r.query(ctx, port.AppendQuery(nil, query), w)
+	at, err := r.query(ctx, query, w)
 	switch {
-	case err != nil && r.open.Err() != nil:
+	case err != nil && r.pool.open.Err() != nil:
 		err = ErrClosed
 	case errors.Is(err, ErrInvalid) && strings.Contains(err.Error(), "unknown purpose"):
 		// Those replicas use one code for all that is invalid, so only their text tells this case.
@@ -74,113 +61,127 @@ func (r *Reader) Query(ctx context.Context, query []byte, w io.Writer) (Position
 	return at, err
 }
 
-// query sends the frame of a query to one replica after another.
-func (r *Reader) query(ctx context.Context, frame []byte, w io.Writer) (Position, error) {
-	if err := ctx.Err(); err != nil {
-		return Position{}, err
+// query repeats a query until it has a final outcome.
+func (r *Reader) query(ctx context.Context, query []byte, w io.Writer) (Position, error) {
+	var unavailable error // the last reason that a replica has given after its welcome
+	long := false
+	for stalls := 0; ctx.Err() == nil; {
+		var o outcome
+		if long {
+			o = r.tryLong(ctx, query, w)
+		} else {
+			// A query is not given up for the stalls of others in its batch, so it has its last try alone.
+			o = r.try(ctx, &request{query: query, alone: stalls == maxStalls-1}, w)
+		}
+		if !o.again {
+			return o.at, withEarlier(ctx, o.err, unavailable)
+		}
+		if o.stalled {
+			stalls++
+		}
+		if stalls == maxStalls {
+			return Position{}, fmt.Errorf("client: replicas have stalled %d times during this query: "+
+				"make it cheaper, raise Options.Timeout, or upgrade those of Stampede 0.4.0: %w", stalls, o.err)
+		}
+		if e, ok := errors.AsType[*port.Error](o.err); ok {
+			unavailable = e
+		}
+		long = long || o.long
 	}
+	return Position{}, withEarlier(ctx, r.pool.dialer.withProblem(ctx.Err()), unavailable)
+}
+
+// withEarlier adds an earlier failure, if any, to an error that comes from the end of ctx.
+func withEarlier(ctx context.Context, err, earlier error) error {
+	if err == nil || earlier == nil || ctx.Err() == nil {
+		return err
+	}
+	return fmt.Errorf("%w; before that: %v", err, earlier)
+}
+
+// try sends a query in a batch, and writes the answer to w.
+func (r *Reader) try(ctx context.Context, q *request, w io.Writer) outcome {
+	if !r.pool.do(ctx, q) {
+		return outcome{again: true}
+	}
+	if q.conn != nil {
+		select {
+		case r.longAnswers <- struct{}{}:
+			defer func() { <-r.longAnswers }()
+		default:
+			q.conn.close()
+			return outcome{again: true, long: true}
+		}
+		return r.useLent(ctx, q.conn, func(ctx context.Context) outcome {
+			if _, err := w.Write(q.answer); err != nil {
+				return outcome{err: err}
+			}
+			o := q.conn.copyAnswer(ctx, w)
+			return outcome{at: o.at, err: o.err} // w has bytes, so the query is not repeated
+		})
+	}
+	if len(q.answer) > 0 {
+		if _, err := w.Write(q.answer); err != nil {
+			return outcome{err: err}
+		}
+	}
+	return q.outcome
+}
+
+// tryLong sends a query whose answer is known to be long on a connection of its own, where it can wait for its turn.
+func (r *Reader) tryLong(ctx context.Context, query []byte, w io.Writer) outcome {
 	select {
-	case r.slots <- struct{}{}:
-		defer func() { <-r.slots }()
+	case r.longAnswers <- struct{}{}:
+		defer func() { <-r.longAnswers }()
 	case <-ctx.Done():
-		return Position{}, fmt.Errorf("client: %w, while %d earlier queries wait for an answer", ctx.Err(), maxQueries)
+		return outcome{err: fmt.Errorf("client: %w, while %d earlier queries have long answers", ctx.Err(), maxLongAnswers)}
+	case <-r.pool.open.Done():
+		return outcome{err: ErrClosed}
 	}
-	d, c := r.take(ctx)
-	var unavailable *port.Error // the last reason that a replica has given after its welcome
-	stalls := 0
-	for reused := c != nil; ; c, reused = nil, false {
-		var err error
-		if c == nil {
-			if c, err = d.connect(ctx, port.Hello{Purpose: port.Queries}); err != nil {
-				return Position{}, err
-			}
-		}
+	q := &request{borrow: true}
+	if !r.pool.do(ctx, q) {
+		return outcome{again: true}
+	}
+	if q.err != nil {
+		return q.outcome
+	}
+	return r.useLent(ctx, q.conn, func(ctx context.Context) outcome {
 		began := time.Now()
-		at, again, err := c.query(ctx, frame, w)
-		if err == nil {
-			r.keep(c)
-			return at, nil
+		if err := q.conn.send(port.AppendQuery(nil, query)); err != nil {
+			return q.conn.failure(err, began)
 		}
-		if c.close(); !again {
-			if unavailable != nil && ctx.Err() != nil {
-				err = fmt.Errorf("%w; before that: %v", err, unavailable)
-			}
-			return Position{}, err
-		}
-		if time.Since(began) >= c.timeout && mayHaveRun(err) {
-			if stalls++; stalls == maxStalls {
-				return Position{}, fmt.Errorf("client: replicas have stalled %d times during this query: "+
-					"make it cheaper, raise Options.Timeout, or upgrade those of Stampede 0.4.0: %w", stalls, err)
-			}
-		}
-		errors.As(err, &unavailable)
-		r.closeIdle() // they lead to the same replica, or were idle even longer
-		// A replica that has only closed an idle connection is tried again.
-		if reused && (codeOf(err) == port.Unavailable || errors.Is(err, os.ErrDeadlineExceeded)) {
-			d.beginAt(origin{place: c.place, failed: true})
-		}
-	}
+		return q.conn.copyAnswer(ctx, w)
+	})
 }
 
-// mayHaveRun reports whether a query can have caused the failure of its connection. A replica that gives a reason has
-// not stalled on it, except that Stampede 0.4.0 ends a slow query with this text.
-func mayHaveRun(err error) bool {
-	return codeOf(err) == 0 || strings.HasSuffix(err.Error(), "more than a second behind the others")
-}
-
-// take returns a dialer for one query, and an idle connection that ends with ctx, or nil.
-func (r *Reader) take(ctx context.Context) (*dialer, *conn) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	d, _ := newDialer(r.options)
-	d.beginAt(origin{place: r.place})
-	d.welcomed = r.welcomed
-	if len(r.idle) == 0 {
-		return d, nil
-	}
-	c := r.idle[len(r.idle)-1]
-	r.idle = r.idle[:len(r.idle)-1]
+// useLent calls use while a lent connection ends with ctx or the Reader, and then returns the connection to the pool.
+func (r *Reader) useLent(ctx context.Context, c *conn, use func(context.Context) outcome) outcome {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.pool.open, cancel)()
+	c.detach()
 	c.attach(ctx)
-	return d, c
-}
-
-// keep keeps a connection that has answered for a later query.
-func (r *Reader) keep(c *conn) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.place, r.welcomed = c.place, true
-	if c.detach() && r.open.Err() == nil {
-		r.idle = append(r.idle, c)
-	} else {
-		c.close()
-	}
-}
-
-func (r *Reader) closeIdle() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, c := range r.idle {
-		c.close()
-	}
-	r.idle = nil
+	o := use(ctx)
+	r.pool.takeBack(c, o)
+	return o
 }
 
 // Close closes the connections. Queries that are in flight, and later ones, return ErrClosed.
 func (r *Reader) Close() error {
 	r.close()
-	r.closeIdle()
+	r.pool.close()
 	return nil
 }
 
-// query sends the frame of a query, and copies the answer to w. After an error, it reports whether to connect again.
-func (c *conn) query(ctx context.Context, frame []byte, w io.Writer) (at Position, again bool, err error) {
-	c.SetWriteDeadline(time.Now().Add(c.timeout))
-	if _, err := c.Write(frame); err != nil {
-		return at, true, err
-	}
+// copyAnswer copies an answer, or the rest of it, to w.
+func (c *conn) copyAnswer(ctx context.Context, w io.Writer) outcome {
+	began := time.Now()
 	end, again, err := c.copyData(ctx, w, port.TypeEnd)
-	if err != nil {
-		return at, again, err
+	switch {
+	case again:
+		return c.failure(err, began)
+	case err != nil:
+		return outcome{err: err}
 	}
-	return Position{formatHistory(c.welcome.History), end.Number(), end.Sum()}, false, nil
+	return outcome{at: c.position(end)}
 }

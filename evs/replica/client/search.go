@@ -27,6 +27,9 @@ const (
 	fallbackDelay = 300 * time.Millisecond
 	// maxAttempts is how many connections a search may be opening at a time.
 	maxAttempts = 6
+	// While crowdedAttempts wait for TLS replicas, one of them is repeated only after crowdedPause.
+	crowdedAttempts = 3
+	crowdedPause    = time.Second
 	// attemptTimeout is how long a silent attempt continues beside later ones. It outlasts two dead name servers,
 	// because Options.Dial may look up a name.
 	attemptTimeout = 15 * time.Second
@@ -52,6 +55,7 @@ type attempt struct {
 	overdue bool // whether it has been silent for Options.Timeout
 
 	progress  atomic.Pointer[time.Time] // when it began, or last heard from its peer
+	connected atomic.Bool               // whether the peer has accepted the connection
 	answering atomic.Bool               // whether a heartbeat has arrived
 
 	// The goroutine sets one of these before it ends.
@@ -216,6 +220,9 @@ func (s *search) beginTurn(address int, now time.Time) {
 // continueTurn tries the next endpoint of an address, if that is due.
 func (s *search) continueTurn(address int, now time.Time) {
 	t := &s.turns[address]
+	for len(t.endpoints) > 0 && s.isQueuedAt(place{address, t.endpoints[0]}, now) {
+		t.endpoints = t.endpoints[1:]
+	}
 	if len(t.endpoints) == 0 || s.isAwaited(address) && (t.fallbackAt.IsZero() || s.waitFor(t.fallbackAt, now)) {
 		return
 	}
@@ -228,6 +235,21 @@ func (s *search) continueTurn(address int, now time.Time) {
 	}
 	s.makeRoom()
 	s.start(&attempt{place: next})
+}
+
+// isQueuedAt reports whether the client seems to wait at a place behind the TLS handshakes of a crowd, so that another
+// attempt would only cost CPU time. A working replica ends that wait after port.HelloTimeout.
+func (s *search) isQueuedAt(p place, now time.Time) bool {
+	var waits []time.Duration
+	here := false
+	for _, a := range s.attempts {
+		if s.TLS != nil && a.connected.Load() {
+			waits = append(waits, now.Sub(*a.progress.Load()))
+			here = here || a.place == p
+		}
+	}
+	return here && len(waits) >= crowdedAttempts &&
+		slices.Min(waits) < crowdedPause && slices.Max(waits) < port.HelloTimeout+crowdedPause
 }
 
 // makeRoom ends an attempt if there are maxAttempts: the oldest that repeats an earlier one, or else the newest. So
