@@ -17,7 +17,7 @@ from itertools import zip_longest
 from ._link import CONFLICT, DENIED, FAILED, HELLO_TIMEOUT, UNAVAILABLE, Failure, Link, Place, error_of, silent_for
 
 # All times are in seconds.
-_MIN_PAUSE = 0.02  # between two turns of an address
+_MIN_PAUSE = 0.02  # between two turns of the first address
 _PAUSE_DOUBLING = 0.5  # the pause between rounds doubles in this time
 _MAX_PAUSE = 0.8
 _FALLBACK_DELAY = 0.3  # before a name's other IP version is tried
@@ -89,7 +89,7 @@ class Origin:
 
     place: Place | None = None  # the last that has welcomed the client
     failed: bool = False  # whether that place comes last instead of first
-    not_before: dict[int, float] = field(default_factory=dict)  # earliest time for the next turn of each address
+    not_before: float = -math.inf  # earliest time for the next turn of the first address
 
     def arrange(self, hosts: list[str]) -> list[str]:
         """Orders the IP addresses of a name. They begin at the place or after it, and the IP versions alternate."""
@@ -198,7 +198,7 @@ class Search:
         first = origin.place.address + origin.failed if origin.place else 0
         self._order = [(first + n) % len(self._turns) for n in range(len(self._turns))]
         if not origin.failed:
-            origin.not_before.pop(first, None)
+            origin.not_before = -math.inf
         self.failures = Failures(service)
         self.deadline = now  # when step is due although no link is ready
 
@@ -284,7 +284,7 @@ class Search:
             if self._begun and self._is_awaited(last) and not self._turns[last].overdue:
                 return
             address = self._order[self._begun]
-            if self._wait_for(max(self._round_at, self._origin.not_before.get(address, now)), now):
+            if self._wait_for(max(self._round_at, now if address else self._origin.not_before), now):
                 return
             self._begin_turn(address, now)
 
@@ -292,7 +292,8 @@ class Search:
         if not self._begun:
             self._round_at = now
         self._begun += 1
-        self._origin.not_before[address] = now + _MIN_PAUSE
+        if address == 0:
+            self._origin.not_before = now + _MIN_PAUSE
         self._turns[address].overdue = False
         host, port = self._service.addresses[address]
         if not _is_name(host):

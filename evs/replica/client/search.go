@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// minPause is the least time between two turns of an address. It keeps a client from spinning while all fail at once.
+	// minPause is the least time between two turns of the first address. It keeps a client from spinning while all fail at once.
 	minPause = 20 * time.Millisecond
 	// The pause between rounds doubles in each pauseDoubling, up to maxPause. Doubling it with each round instead
 	// would make it long before the replicas have even noticed a crash.
@@ -152,7 +152,7 @@ func (s *search) advance(now time.Time) error {
 			}
 		}
 		next := s.addressOfTurn(s.begun)
-		if s.waitFor(s.roundAt, now) || s.waitFor(s.notBefore[next], now) {
+		if s.waitFor(s.roundAt, now) || next == 0 && s.waitFor(s.notBefore, now) {
 			return nil
 		}
 		if s.wanted != nil && !s.wanted() {
@@ -165,7 +165,7 @@ func (s *search) advance(now time.Time) error {
 // pause returns the pause after a round that began when the search had some age.
 func pause(age time.Duration) time.Duration {
 	grown := float64(minPause) * (math.Exp2(float64(age)/float64(pauseDoubling)) - 1)
-	longest := time.Duration(min(grown, float64(maxPause)))
+	longest := time.Duration(min(grown, float64(maxPause))).Truncate(time.Millisecond)
 	return longest - rand.N(longest/2+1)
 }
 
@@ -207,7 +207,9 @@ func (s *search) beginTurn(address int, now time.Time) {
 		s.roundAt = now
 	}
 	s.begun++
-	s.notBefore[address] = now.Add(minPause)
+	if address == 0 {
+		s.notBefore = now.Add(minPause)
+	}
 	s.turns[address].overdue = false
 	switch text := s.Addresses[address]; {
 	case s.Dial != nil || !hasName(text):

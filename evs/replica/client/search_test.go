@@ -192,6 +192,17 @@ func TestFailedAddressOfANameIsTriedLast(t *testing.T) {
 	})
 }
 
+// Right after a crash, the other replicas are unavailable for a moment.
+func TestOnlyTheFirstAddressWaitsDuringAFailover(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, d := newScript("down busy_good busy", Options{})
+		d.beginAt(origin{failed: true})
+		if took, err := searchFor(d); took > 0 || err != nil {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}
+
 func TestHandshakeHasTheNameInsteadOfItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, d := newScript("service", Options{TLS: new(tls.Config)})
