@@ -20,6 +20,7 @@ from ._link import CONFLICT, DENIED, FAILED, HELLO_TIMEOUT, UNAVAILABLE, Failure
 _MIN_PAUSE = 0.02  # between two turns of the first address
 _PAUSE_DOUBLING = 0.5  # the pause between rounds doubles in this time
 _MAX_PAUSE = 0.8
+_REGROUP_TIME = 0.1  # how long replicas are usually unavailable when they exclude a failed one, with a margin
 _FALLBACK_DELAY = 0.3  # before a name's other IP version is tried
 _MAX_ATTEMPTS = 6  # connections that are being opened at a time
 _CROWDED_ATTEMPTS = 3  # while so many wait for TLS replicas, one of them is repeated only after _CROWDED_PAUSE
@@ -131,6 +132,9 @@ class Failures:
     def keep_only(self, address: int, hosts: list[str]) -> None:
         """Forgets the IP addresses that a name no longer has."""
         self._last = {p: last for p, last in self._last.items() if p.address != address or p.host in hosts}
+
+    def has_unavailable_beside(self, place: Place) -> bool:
+        return any(p != place and failure.code == UNAVAILABLE for p, (failure, _) in self._last.items())
 
     def end_round(self, now: float, *, welcomed: bool) -> None:
         """Raises the error that ends the client, if any. welcomed says whether the client has worked before."""
@@ -307,12 +311,21 @@ class Search:
         turn = self._turns[address]
         while turn.hosts and not (self._is_awaited(address) and self._wait_for(turn.fallback_at, now)):
             host = turn.hosts.pop(0)
-            if self._is_queued_at(Place(address, host), now):
+            if self._skips(Place(address, host), now):
                 continue
             falls_back = turn.hosts and _is_ipv6(turn.hosts[0]) != _is_ipv6(host)
             turn.fallback_at = now + _FALLBACK_DELAY if falls_back else math.inf
             self._make_room()
             self._connect(Place(address, host), now)
+
+    def _skips(self, place: Place, now: float) -> bool:
+        """Reports whether a place is left out of the present round.
+
+        A client notices a silent replica just when the others do, and are briefly unavailable. Returning to the silent
+        one would then cost another timeout.
+        """
+        regrouping = now < self._began + _REGROUP_TIME and self.failures.has_unavailable_beside(place)
+        return (regrouping and self._origin.failed and place == self._origin.place) or self._is_queued_at(place, now)
 
     def _is_queued_at(self, place: Place, now: float) -> bool:
         """Reports whether the client seems to wait at a place behind the TLS handshakes of a crowd.

@@ -84,8 +84,8 @@ class Searching(unittest.TestCase):
         self.assertAlmostEqual(world.now, seconds, delta=delta)
 
     def test_the_first_round_has_no_pause(self):
-        self.check(fixed(GOOD, DOWN, BUSY, origin=worked()), "127.0.0.1", 0, 0)
-        replicas = iter((BUSY, BUSY, DOWN, GOOD))
+        self.check(fixed(GOOD, DOWN, DOWN, origin=worked()), "127.0.0.1", 0, 0)
+        replicas = iter((BUSY, BUSY, GOOD))  # the failed replica is skipped
         self.check(World(hosts(3), lambda *_: next(replicas), origin=worked()), "127.0.0.2", 0, 0)
 
     def test_a_slow_attempt_continues_beside_a_few_others(self):

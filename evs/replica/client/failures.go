@@ -65,6 +65,10 @@ func (f *failures) keepOnly(address int, endpoints []string) {
 	})
 }
 
+func (f *failures) hasUnavailableBeside(p place) bool {
+	return slices.ContainsFunc(f.list, func(x failure) bool { return x.place != p && codeOf(x.err) == port.Unavailable })
+}
+
 func (f *failures) String() string {
 	var reasons []string
 	for _, x := range f.list {

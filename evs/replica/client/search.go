@@ -23,6 +23,8 @@ const (
 	// would make it long before the replicas have even noticed a crash.
 	pauseDoubling = 500 * time.Millisecond
 	maxPause      = 800 * time.Millisecond
+	// regroupTime is how long replicas are usually unavailable when they exclude a failed one, with a margin.
+	regroupTime = 100 * time.Millisecond
 	// fallbackDelay is the longest time before a name's other IP version is tried, as in package net.
 	fallbackDelay = 300 * time.Millisecond
 	// maxAttempts is how many connections a search may be opening at a time.
@@ -222,7 +224,7 @@ func (s *search) beginTurn(address int, now time.Time) {
 // continueTurn tries the next endpoint of an address, if that is due.
 func (s *search) continueTurn(address int, now time.Time) {
 	t := &s.turns[address]
-	for len(t.endpoints) > 0 && s.isQueuedAt(place{address, t.endpoints[0]}, now) {
+	for len(t.endpoints) > 0 && s.skips(place{address, t.endpoints[0]}, now) {
 		t.endpoints = t.endpoints[1:]
 	}
 	if len(t.endpoints) == 0 || s.isAwaited(address) && (t.fallbackAt.IsZero() || s.waitFor(t.fallbackAt, now)) {
@@ -237,6 +239,13 @@ func (s *search) continueTurn(address int, now time.Time) {
 	}
 	s.makeRoom()
 	s.start(&attempt{place: next})
+}
+
+// skips reports whether a place is left out of the present round. A client notices a silent replica just when the others
+// do, and are briefly unavailable. Returning to the silent one would then cost another timeout.
+func (s *search) skips(p place, now time.Time) bool {
+	regrouping := now.Sub(s.began) < regroupTime && s.failures.hasUnavailableBeside(p)
+	return regrouping && s.from == origin{place: p, failed: true} || s.isQueuedAt(p, now)
 }
 
 // isQueuedAt reports whether the client seems to wait at a place behind the TLS handshakes of a crowd, so that another

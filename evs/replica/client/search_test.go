@@ -193,10 +193,11 @@ func TestFailedAddressOfANameIsTriedLast(t *testing.T) {
 }
 
 // Right after a crash, the other replicas are unavailable for a moment.
-func TestOnlyTheFirstAddressWaitsDuringAFailover(t *testing.T) {
+func TestBrieflyUnavailableReplicasGetASecondTryAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, d := newScript("down busy_good busy", Options{})
-		d.beginAt(origin{failed: true})
+		_, d := newScript("good_frozen busy_good busy", Options{})
+		searchFor(d)
+		time.Sleep(time.Second)
 		if took, err := searchFor(d); took > 0 || err != nil {
 			t.Errorf("after %v: %v", took, err)
 		}
