@@ -29,7 +29,7 @@ class Ticket:
 
 
 class _GiveUps:
-    """Detects an overload: callers give up for a quarter of their timeout, and no answer comes soon enough for them."""
+    """Detects an overload: give-ups continue during a quarter of the timeout, without any answer in time."""
 
     def __init__(self) -> None:
         self._patience = 0.0  # how long the most patient of the last callers who gave up had waited
@@ -38,7 +38,7 @@ class _GiveUps:
         self._until = -math.inf  # until when the give-ups count as persistent
 
     def note(self, now: float, waited: float) -> None:
-        if waited < self._patience * 7 / 8 and now - self._last < self._patience:
+        if waited < self._patience * 7 / 8 and now - self._last < max(waited, 0.1):
             return
         if waited > 2 * self._patience:
             self._since = math.inf

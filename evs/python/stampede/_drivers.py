@@ -278,6 +278,7 @@ class ThreadDriver:
                         self._waiters.remove(operation)
                         return value
                     if not _remaining(deadline):
+                        operation.close()  # Once the lock is released, it could take effect and make the text untrue.
                         raise self._protocol.timed_out(waiting)
                     waiter = threading.Lock()
                     waiter.acquire()

@@ -286,9 +286,6 @@ class Commands(Port):
     def _full(self) -> bool:
         return self._unanswered() >= _WINDOW or self._submitted_bytes() - self._answered_bytes >= _WINDOW_BYTES
 
-    def _accepts(self) -> bool:
-        return not self.error and not self._closing
-
     def _checked(self, data: Bytes) -> bytes:
         data = to_bytes(data)
         if len(data) > self.max_command:
@@ -307,11 +304,14 @@ class Commands(Port):
         call.ahead = self._calls_under_way()
         call.command = self._enqueue(call.data, call)
 
-    def submit(self, data: Bytes) -> Operation[Command]:
-        data = self._checked(data)
+    def _await_room(self) -> Operation[None]:
         limit = f"the limit is {_WINDOW} commands or {_WINDOW_BYTES >> 20} MiB"
         waiting = f"too many commands are unanswered, and this one was not submitted: {limit}"
-        yield from self.until(ROOM, lambda: self._accepts() and not self._full(), waiting)
+        yield from self.until(ROOM, lambda: not self.error and not self._closing and not self._full(), waiting)
+
+    def submit(self, data: Bytes) -> Operation[Command]:
+        data = self._checked(data)
+        yield from self._await_room()
         self.wake()
         return self._enqueue(data)
 
@@ -321,13 +321,12 @@ class Commands(Port):
 
     def call(self, data: Bytes, timeout: float | None) -> Operation[bytes]:
         """Sends a command when it can be answered in time, and returns its result. timeout is that of a Ticket."""
+        call = Call(time.monotonic(), timeout, data=self._checked(data))
+        yield from self._await_room()
         now = time.monotonic()
-        call = Call(now, timeout, data=self._checked(data))
-        yield from self.until(ROOM, self._accepts, "the client is closing, and this command was not submitted")
         self.wake()
         try:
-            is_next = self.welcomed and not self._held and not self._full()
-            if is_next and self._held.fits(now, call, self._calls_under_way()):
+            if self.welcomed and not self._held and self._held.fits(now, call, self._calls_under_way()):
                 self._admit(now, call)
             else:
                 self._held.push(call)

@@ -64,8 +64,11 @@ func (c *Client) begin(ctx context.Context, command []byte) (*pendingCall, error
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err != nil {
-		return nil, c.err
+	if !c.hasRoom() { // Held calls get room first, so a call that waited among them would let Send starve.
+		if err := c.wait(ctx, &c.room, c.hasRoom); err != nil {
+			return nil, err
+		}
+		now = c.now()
 	}
 	if c.held.Len() == 0 && c.takesCalls() && c.held.Fits(now, &call.ticket, len(c.calls)) {
 		call.ticket.Admit(now, len(c.calls))

@@ -15,8 +15,12 @@ type Ticket[T any] struct {
 	ahead    int   // number of calls that were under way then
 }
 
-// SetDeadline notes when the caller will give up.
-func (t *Ticket[T]) SetDeadline(deadline int64) { t.timeout = max(1, deadline-t.Began) }
+// SetDeadline notes when the caller will give up, unless it is Patient.
+func (t *Ticket[T]) SetDeadline(deadline int64) {
+	if !t.Patient {
+		t.timeout = max(1, deadline-t.Began)
+	}
+}
 
 // expired reports whether the deadline of the call has passed. Its context may end a moment later.
 func (t *Ticket[T]) expired(now int64) bool { return t.timeout != 0 && now-t.Began >= t.timeout }
@@ -32,6 +36,7 @@ func (t *Ticket[T]) moveTo(l *list.List) {
 	}
 }
 
+// The window of a Queue is the number of calls that may be under way.
 const (
 	// minWindow is how many calls may be under way in any case, unless callers keep giving up.
 	minWindow = 256

@@ -59,3 +59,14 @@ func TestWindowLimitsOnlyCallersLikeThoseWhoGiveUp(t *testing.T) {
 		t.Error("the window outlasts the overload")
 	}
 }
+
+func TestOnePatientCallerDoesNotHideAnOverload(t *testing.T) {
+	q := newQueue()
+	q.NoteGiveUp(60_000*ms, newTicket("", 0, 0))
+	for now := int64(60_000 * ms); now < 61_500*ms; now += 10 * ms {
+		q.NoteGiveUp(now, newTicket("", now-1000*ms, 0))
+	}
+	if !q.Shedding(61_500 * ms) {
+		t.Error("callers keep giving up, and no call is passed over")
+	}
+}

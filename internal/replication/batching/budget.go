@@ -25,8 +25,8 @@ func (s *Scheduler[T]) saturated(p *pool[T]) bool { return s.exceeds(p, p.comman
 // paced reports whether a pool submits short batches.
 func (s *Scheduler[T]) paced(p *pool[T]) bool { return p.staysPaced || s.saturated(p) }
 
-// updatePacing keeps a pool paced until it has a third of its limit. At each return to long batches, the next commands
-// wait for all that are under way, so a load near the limit would have twice the latency now and then.
+// updatePacing keeps a pool paced until it has fallen to a third of its limit. At each return to long batches, the next
+// commands wait for all that are under way, so a load near the limit would have twice the latency now and then.
 func (s *Scheduler[T]) updatePacing(p *pool[T]) {
 	p.staysPaced = s.paced(p) && s.exceeds(p, 3*(p.commands+p.waiting))
 }
