@@ -250,6 +250,9 @@ func (x *exchange) promise() {
 		number = max(number, s.Promised)
 	}
 	x.number = number + 1
+	if x.prolonged { // The epoch must differ from one that older releases may open: see promiseName.
+		x.number++
+	}
 	if x.lineage == 0 {
 		x.lineage = newLineage(0, x.base.life, sumOf(x.sets[0].ids))
 	}
