@@ -86,7 +86,8 @@ func (s *server) init(o *Options) {
 // a service at version 1 or later. Options.Logger gets the reason when a client is refused.
 //
 // Only a few TLS handshakes compute at a time, so returning clients do not starve the connected ones. That needs the TLS
-// listener to be the outermost one. Unless it wraps plain TCP connections on Linux, Serve can only pace the handshakes.
+// listener to be the outermost one. Unless it wraps plain TCP connections on Linux, Serve can only pace the handshakes,
+// and each silent connection holds up the others for 10 ms.
 // The callbacks of its tls.Config should be quick, because each holds up other handshakes for up to 200 ms.
 //
 // Serve returns when ctx or the replica ends, or l fails, and the error says which. It closes l and the connections first. A replica may

@@ -49,6 +49,9 @@ func (b *batch) runInCaller(ctx context.Context) {
 	var o outcome
 	var usable bool
 	interrupted := b.conn.interruptWith(ctx, func() { o, usable = b.exchange() })
+	if interrupted && b.frame != nil {
+		o = outcome{err: ctx.Err()} // a partial write ends the connection, but the replica has not failed
+	}
 	if resumable := b.frame == nil && errors.Is(o.err, os.ErrDeadlineExceeded); !interrupted || !resumable {
 		b = b.finish(o, usable)
 	}

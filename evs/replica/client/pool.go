@@ -238,6 +238,9 @@ func (p *pool) search(ctx context.Context, stop context.CancelFunc) {
 		p.failQueued(err)
 	}
 	p.dispatch()
+	if slices.Contains(p.idle, c) {
+		c.used = true // the replica may close it before its first query
+	}
 }
 
 // wantsConn reports whether a search should go on. It outlasts impatient callers. Otherwise slow attempts would never

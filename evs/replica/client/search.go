@@ -35,6 +35,8 @@ const (
 	// attemptTimeout is how long a silent attempt continues beside later ones. It outlasts two dead name servers,
 	// because Options.Dial may look up a name.
 	attemptTimeout = 15 * time.Second
+	// slowPatience is the age up to which a search that is refused at some places waits for slow ones.
+	slowPatience = 2 * time.Second
 )
 
 // place is where a connection leads.
@@ -142,7 +144,7 @@ func (s *search) advance(now time.Time) error {
 			if slices.ContainsFunc(s.attempts, func(a *attempt) bool { return !a.overdue }) {
 				return nil
 			}
-			if err := s.failures.endRound(s.welcomed, now); err != nil {
+			if err := s.failures.endRound(s.welcomed, now); err != nil && !s.awaitsSlow(now) {
 				return err
 			}
 			s.begun = 0
@@ -162,6 +164,19 @@ func (s *search) advance(now time.Time) error {
 		}
 		s.beginTurn(next, now)
 	}
+}
+
+// awaitsSlow reports whether a refused search continues, because at least as many places have yet to answer as have refused.
+func (s *search) awaitsSlow(now time.Time) bool {
+	refusing, slow := 0, 0
+	for _, x := range s.failures.list {
+		if codeOf(x.err) != 0 {
+			refusing++
+		} else if slices.ContainsFunc(s.attempts, func(a *attempt) bool { return a.place == x.place }) {
+			slow++
+		}
+	}
+	return slow >= refusing && now.Sub(s.began) < slowPatience
 }
 
 // pause returns the pause after a round that began when the search had some age.

@@ -76,6 +76,8 @@ func (s *script) dial(_ context.Context, _, endpoint string) (net.Conn, error) {
 		delay = time.Hour
 	case behaviour == "slow":
 		delay = 3 * time.Second
+	case behaviour == "distant":
+		delay = time.Second
 	case behaviour == "slowdenial":
 		delay = time.Second
 		answer = (&port.Error{Code: port.Denied}).Append(nil)
@@ -137,6 +139,9 @@ func TestSearchEndsInTime(t *testing.T) {
 		{names: "noname", after: time.Minute, err: never, text: "noname:1: the lookup"},
 		{names: "frozen_good", after: 300 * ms},
 		{names: "badcert_badcert_good", worked: true, after: 40 * ms},
+		{names: "distant badcert", after: 1000 * ms},
+		{names: "frozen badcert", after: 2000 * ms, slack: 600 * ms, err: ErrInvalid},
+		{names: "frozen badcert badcert", after: 300 * ms, err: ErrInvalid},
 		{names: "badcert_good", err: ErrInvalid},
 		{names: "slowdenial", after: 1000 * ms, slack: 400 * ms, err: ErrDenied},
 		{names: "slowdenial", worked: true, after: 11_000 * ms, slack: 1500 * ms, err: ErrDenied},
@@ -178,6 +183,26 @@ func TestPausesAreShortDuringAFailoverAndThenGrow(t *testing.T) {
 		if len(late) < 10 {
 			t.Errorf("the long pauses lack jitter: %v", late)
 		}
+	})
+}
+
+func TestPatienceBeginsAnewOnlyAfterAWelcomeOrAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, d := newScript("good", Options{})
+		check := func(when string, patient bool) {
+			d.Addresses = []string{"badcert:1"}
+			if took, err := searchFor(d); !errors.Is(err, ErrInvalid) || (took >= refusalPatience) != patient {
+				t.Errorf("%s, a search takes %v: %v", when, took, err)
+			}
+		}
+		for range 2 {
+			d.Addresses = []string{"good:1"}
+			searchFor(d)
+			check("after a welcome", true)
+			check("after a refusal", false)
+		}
+		time.Sleep(time.Minute)
+		check("after a pause", true)
 	})
 }
 
