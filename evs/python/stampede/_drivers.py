@@ -56,6 +56,7 @@ class Protocol(ABC):
         self.trouble = ""  # recent failures, for the text of a timeout
         self.answered: list[int] = []  # numbers of the answered requests whose operations have yet to be resumed
         self._dropped: Operation[None] | None = None  # finish, if the program has dropped the object unclosed
+        self._drop_deadline = math.inf
         self._pid = os.getpid()
 
     def inherited(self) -> bool:
@@ -79,18 +80,23 @@ class Protocol(ABC):
         return ""
 
     def drop(self) -> None:
-        """Makes advance close the connection as soon as that loses nothing."""
+        """Makes advance close the connection as soon as that loses nothing, or after CLOSE_TIMEOUT."""
         self._dropped = self.finish()
 
     def advance(self) -> None:
         self._exchange()
         if not self._dropped:
             return
+        self._drop_deadline = min(self._drop_deadline, _deadline(CLOSE_TIMEOUT))
         try:
-            if next(self._dropped, None):
+            if wait := next(self._dropped, None):
+                if not _remaining(self._drop_deadline):
+                    raise self.timed_out(wait[2])
+                self.deadline = min(self.deadline, self._drop_deadline)
                 return
         except Error as error:
             log.warning("stampede: %s", error)
+        self._dropped = None
         self.abort(ClosedError("this object is closed"))
 
     def _exchange(self) -> None:

@@ -28,6 +28,7 @@ _CROWDED_PAUSE = 1.0
 ATTEMPT_TIMEOUT = 15.0  # how long a silent attempt continues beside later ones
 _REFUSAL_PATIENCE = 10.0  # how long a client that has worked retries refusals, in case an address is a load balancer
 _HELLO_PATIENCE = 0.5  # the same if it has several addresses, and the refusals are error frames
+_SLOW_PATIENCE = 2.0  # the age up to which a search that is refused at some places waits for slow ones
 _jitter = random.SystemRandom()  # neither shared by forked processes, nor part of a program's seeded sequence
 
 
@@ -91,6 +92,8 @@ class Origin:
     place: Place | None = None  # the last that has welcomed the client
     failed: bool = False  # whether that place comes last instead of first
     not_before: float = -math.inf  # earliest time for the next turn of the first address
+    refused_since: float = math.inf  # since when every round was refused
+    refused_at: float = -math.inf  # when a round was last refused
 
     def arrange(self, hosts: list[str]) -> list[str]:
         """Orders the IP addresses of a name. They begin at the place or after it, and the IP versions alternate."""
@@ -112,10 +115,10 @@ def describe(service: Service, place: Place, failure: Failure) -> str:
 class Failures:
     """Holds why a search has found no replica so far, and decides when to give up."""
 
-    def __init__(self, service: Service) -> None:
+    def __init__(self, service: Service, origin: Origin) -> None:
         self._service = service
+        self._origin = origin
         self._last: dict[Place, tuple[Failure, float]] = {}
-        self._refused_since = math.inf  # since when every round was refused
 
     def __str__(self) -> str:
         return "; ".join(describe(self._service, place, failure) for place, (failure, _) in self._last.items())
@@ -136,18 +139,21 @@ class Failures:
     def has_unavailable_beside(self, place: Place) -> bool:
         return any(p != place and failure.code == UNAVAILABLE for p, (failure, _) in self._last.items())
 
-    def end_round(self, now: float, *, welcomed: bool) -> None:
-        """Raises the error that ends the client, if any. welcomed says whether the client has worked before."""
+    def end_round(self, now: float, slow: set[Place]) -> None:
+        """Raises the error that ends the client, if any. slow has the places whose attempts are worth waiting for."""
         answers = [failure for failure, _ in self._last.values() if failure.code != FAILED]
         codes = {failure.code for failure in answers}
         worst = max(codes, default=FAILED)
-        at_once = not welcomed or worst >= CONFLICT
+        at_once = self._origin.place is None or worst >= CONFLICT
         if not codes or UNAVAILABLE in codes or not (at_once or self._enough_refuse(worst)):
-            self._refused_since = math.inf
+            self._origin.refused_since = math.inf
             return
-        self._refused_since = min(self._refused_since, now)
+        self._origin.refused_since = min(self._origin.refused_since, now)
+        self._origin.refused_at = now
+        if sum(p in slow and failure.code == FAILED for p, (failure, _) in self._last.items()) >= len(answers):
+            return
         prompt = len(self._service.addresses) > 1 and all(failure.in_frame for failure in answers)
-        if at_once or now >= self._refused_since + (_HELLO_PATIENCE if prompt else _REFUSAL_PATIENCE):
+        if at_once or now >= self._origin.refused_since + (_HELLO_PATIENCE if prompt else _REFUSAL_PATIENCE):
             raise error_of(worst, str(self))
 
     def _enough_refuse(self, worst: int) -> bool:
@@ -203,7 +209,10 @@ class Search:
         self._order = [(first + n) % len(self._turns) for n in range(len(self._turns))]
         if not origin.failed:
             origin.not_before = -math.inf
-        self.failures = Failures(service)
+        # A Reader searches again after a refusal. If it does so soon, its patience does not begin anew.
+        if now >= origin.refused_at + _REFUSAL_PATIENCE:
+            origin.refused_since = math.inf
+        self.failures = Failures(service, origin)
         self.deadline = now  # when step is due although no link is ready
 
     def links(self) -> list[Link]:
@@ -225,6 +234,7 @@ class Search:
                 self.close()
                 self._origin.place = attempt.place
                 self._origin.failed = False
+                self._origin.refused_since = math.inf
                 return attempt.work
         # A replica that sends heartbeats is working on the hello.
         if not any(link.answering and now < link.heard + self._service.silence for link in self.links()):
@@ -280,7 +290,8 @@ class Search:
             if self._begun == len(self._order):
                 if not all(a.overdue for a in self._attempts):
                     return
-                self.failures.end_round(now, welcomed=self._origin.place is not None)
+                slow = {a.place for a in self._attempts} if now < self._began + _SLOW_PATIENCE else set()
+                self.failures.end_round(now, slow)
                 doublings = min((self._round_at - self._began) / _PAUSE_DOUBLING, 32)
                 self._round_at = now + min(_MIN_PAUSE * (2**doublings - 1), _MAX_PAUSE) * _jitter.uniform(0.5, 1)
                 self._begun = 0

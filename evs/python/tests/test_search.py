@@ -26,10 +26,10 @@ BUSY, INVALID, DENIED, ALERT = (0, error(1)), (0, error(2)), (0, error(3)), (0, 
 class World:
     """Runs a search for up to 30 s. names has the seconds that each lookup takes, and its IP addresses."""
 
-    def __init__(self, addresses, replica, names=None, origin=None, **options):
-        self.now, self.events, self.dials, self.most_attempts, self.outcome = 0.0, [], [], 0, None
+    def __init__(self, addresses, replica, names=None, origin=None, start=0.0, **options):
+        self.now, self.events, self.dials, self.most_attempts, self.outcome = start, [], [], 0, None
         service = Service([f"{address}:1" for address in addresses], **options)
-        search = _search.Search(service, origin or _search.Origin(), b"", 0)
+        search = _search.Search(service, origin or _search.Origin(), b"", start)
 
         def open_link(link, name, *_):
             self.dials.append((self.now, name))
@@ -46,14 +46,14 @@ class World:
         with patch.object(_link.Link, "open", open_link), patch.object(_search, "_look_up", look_up):
             try:
                 with patch.object(socket, "AF_INET6", socket.AF_INET):  # the machine may lack IPv6
-                    self.run(search)
+                    self.run(search, start + 30)
             except stampede.Error as raised:
                 self.outcome = type(raised)
         search.close()
         self.trouble = str(search.failures)
 
-    def run(self, search):
-        while self.now < 30:
+    def run(self, search, end):
+        while self.now < end:
             if link := search.step(self.now):
                 link.close()
                 self.outcome = link.place.host
@@ -138,3 +138,16 @@ class Searching(unittest.TestCase):
         self.check(fixed(INVALID, origin=worked()), stampede.Error, 10.4, 0.4)
         for replicas in (DENIED, DOWN, DOWN), (INVALID, DOWN), (DENIED, BUSY, DENIED), ((5, error(2)),):
             self.assertIsNone(fixed(*replicas, origin=worked()).outcome, replicas)
+
+    def test_one_refusal_leaves_some_time_to_a_slow_replica(self):
+        self.check(fixed((1, WELCOME), DENIED), "127.0.0.1", 1)
+        self.check(fixed(FROZEN, DENIED), stampede.DeniedError, 2.3, 0.31)
+        self.check(fixed(FROZEN, DENIED, DENIED), stampede.DeniedError, 0.3)
+
+    def test_patience_begins_anew_only_after_a_welcome_or_a_pause(self):
+        origin = worked()
+        self.check(fixed(DENIED, origin=origin), stampede.DeniedError, 10.4, 0.41)
+        self.check(fixed(DENIED, origin=origin, start=11), stampede.DeniedError, 11)
+        self.check(fixed(GOOD, origin=origin, start=12), "127.0.0.1", 12)
+        for start in 13, 60:
+            self.check(fixed(DENIED, origin=origin, start=start), stampede.DeniedError, start + 10.4, 0.41)
