@@ -66,7 +66,7 @@ T = TypeVar("T", bound=Ticket)
 
 
 class Queue(Generic[T]):
-    """The calls that have no number yet. They go in their order, except that late ones are passed over under overload."""
+    """The calls that have no number yet. They go in order, except that late ones are passed over under overload."""
 
     def __init__(self) -> None:
         self._waiting: OrderedDict[T, None] = OrderedDict()
