@@ -35,6 +35,7 @@ func (c *Client) Call(ctx context.Context, command []byte) ([]byte, error) {
 		if !ok {
 			return nil, c.err // never changes once it is set
 		}
+		c.unused.Put(call)
 		if len(data) < port.BufferBytes {
 			data = bytes.Clone(data) // a kept result must not keep the whole buffer in memory
 		}
@@ -57,7 +58,8 @@ func (c *Client) begin(ctx context.Context, command []byte) (*pendingCall, error
 		return nil, c.dialer.withProblem(err)
 	}
 	now := c.now()
-	call := &pendingCall{command: command, result: make(chan []byte, 1)}
+	call := c.unused.Get().(*pendingCall)
+	*call = pendingCall{command: command, result: call.result}
 	call.ticket = admission.Ticket[*pendingCall]{Call: call, Began: now, Patient: ctx.Done() == nil}
 	if deadline, ok := ctx.Deadline(); ok {
 		call.ticket.SetDeadline(int64(deadline.Sub(c.began)))

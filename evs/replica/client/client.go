@@ -59,6 +59,7 @@ type Client struct {
 	welcome port.Welcome // answer to the first connection's handshake, which identifies the session
 	stop    context.CancelFunc
 	running sync.WaitGroup
+	unused  sync.Pool // of *pendingCall; not global, because package synctest forbids sharing channels between tests
 
 	mu                  sync.Mutex
 	sent, received      uint64                        // sequence numbers of the last command accepted, and of the last result received
@@ -88,6 +89,7 @@ func Connect(ctx context.Context, o Options) (*Client, error) {
 	}
 	c := &Client{began: began, dialer: d, welcome: conn.welcome}
 	c.held.NoteAnswer(c.now(), new(admission.Ticket[*pendingCall])) // Opening the session was a command, too.
+	c.unused.New = func() any { return &pendingCall{result: make(chan []byte, 1)} }
 	c.room.L, c.arrived.L, c.work.L = &c.mu, &c.mu, &c.mu
 	ctx, c.stop = context.WithCancel(context.WithoutCancel(ctx))
 	c.running.Go(func() { c.end(c.run(ctx, conn)) })
@@ -332,8 +334,8 @@ func (c *Client) deliver(now int64, r Result) {
 	switch {
 	case c.err != nil: // closed
 	case len(c.calls) > 0 && c.calls[0].number == r.Number:
-		c.calls[0].result <- r.Data
 		c.held.NoteAnswer(now, &c.calls[0].ticket)
+		c.calls[0].result <- r.Data // From here on, the caller may reuse the call.
 		c.calls[0] = nil
 		c.calls = c.calls[1:]
 	default:
