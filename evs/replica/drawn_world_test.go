@@ -19,12 +19,20 @@ import (
 
 var drawnWorlds = flag.Uint64("worlds", testenv.Seeds(2, 60), "how many worlds TestDrawnWorldsAreLinearizable tries")
 
+// fewIfShort limits the seeds of a long run with -short, which the race detector makes ten times slower.
+func fewIfShort(seeds uint64) uint64 {
+	if testing.Short() {
+		return min(seeds, 2)
+	}
+	return seeds
+}
+
 // The simulator of package sim has its own driver and disk. These worlds run the real ones. The seed decides the faults,
 // but not the order of goroutines, so a failure may need several runs with its seed to come back.
 func TestDrawnWorldsAreLinearizable(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	for range *drawnWorlds {
+	for range fewIfShort(*drawnWorlds) {
 		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 			n := 3 + c.Rand.IntN(3)
 			withTimedService(t, c, n, 1+c.Rand.IntN(n), func(s *timedService) {

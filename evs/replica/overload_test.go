@@ -111,7 +111,7 @@ var overloadSeeds = flag.Uint64("overload-seeds", testenv.Seeds(2, 40), "how man
 func TestServiceRecoversFromOverload(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
-	for range *overloadSeeds {
+	for range fewIfShort(*overloadSeeds) {
 		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 			cost := pick[time.Duration](c.Rand, 2, 5, 10, 20) * time.Millisecond
 			sync := pick[time.Duration](c.Rand, 0, 2, 20, 200) * time.Millisecond
