@@ -64,7 +64,7 @@ type openLoad struct {
 	cancels    bool // whether callers cancel their contexts, which then have no deadline
 	retries    int
 
-	answers, failures atomic.Int64 // of single tries
+	answers, failures atomic.Int64 // numbers of answered and of failed tries; each retry counts
 }
 
 // offer lets callers come at a mean interval for some time. It returns how many tries have ended meanwhile.

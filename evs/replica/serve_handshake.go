@@ -29,7 +29,7 @@ const (
 type handshakeGate struct {
 	mu      sync.Mutex
 	free    int             // turns that nobody has
-	waiting []chan struct{} // oldest first; closing one gives it a turn
+	waiting []chan struct{} // a channel for each waiting handshake, oldest first; closing it grants a turn
 }
 
 // enter waits for a turn, and reports false if ctx ends first.
@@ -74,7 +74,7 @@ var errNoTurn = port.Errorf(port.Unavailable, "other clients' handshakes have ke
 
 // handshake completes a TLS handshake in its turn. The connection must have a deadline.
 func (g *handshakeGate) handshake(ctx context.Context, conn *tls.Conn) error {
-	if conn.ConnectionState().HandshakeComplete { // by the program's listener
+	if conn.ConnectionState().HandshakeComplete { // The program's listener has already done the handshake.
 		return nil
 	}
 	probe := newHandshakeProbe(conn.NetConn())

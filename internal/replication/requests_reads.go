@@ -17,7 +17,7 @@ type reads struct {
 
 type question struct {
 	number  uint64
-	replies []reply // the first of each replica, including this one
+	replies []reply // the first reply of each replica, including this one
 	ids     []uint64
 }
 

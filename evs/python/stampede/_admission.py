@@ -33,9 +33,9 @@ class _GiveUps:
 
     def __init__(self) -> None:
         self._patience = 0.0  # how long the most patient of the last callers who gave up had waited
-        self._last = 0.0  # when such a caller last gave up
-        self._since = math.inf  # since when no answer has been quick enough
-        self._until = -math.inf  # until when the give-ups count as persistent
+        self._last = 0.0  # time at which a caller with that patience last gave up
+        self._since = math.inf  # time since which no answer has been quick enough
+        self._until = -math.inf  # time up to which the give-ups count as persistent
 
     def note(self, now: float, waited: float) -> None:
         if waited < self._patience * 7 / 8 and now - self._last < max(waited, 0.1):

@@ -244,7 +244,7 @@ class _WorkerExit:
 
 
 _worker_exit = _WorkerExit()
-_DROPPED = b"d"  # in the pipe of a ThreadDriver; other bytes only wake it
+_DROPPED = b"d"  # tells a ThreadDriver, through its pipe, that the object was dropped; other bytes only wake it
 
 
 class ThreadDriver:

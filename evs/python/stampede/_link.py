@@ -56,7 +56,7 @@ class Link(Stream):
     def __init__(self, sock: socket.socket, place: Place, now: float) -> None:
         super().__init__(sock)
         self.place = place
-        self.heard = self._began = now  # when the peer last showed progress
+        self.heard = self._began = now  # time at which the peer last showed progress
         self.connected = False  # whether the peer has accepted the connection
         self.answering = False  # whether a frame has arrived
         self.welcome: bytes | None = None

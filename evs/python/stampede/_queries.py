@@ -20,7 +20,7 @@ from ._stream import Bytes, printable, to_bytes
 _DATA, _QUERY, _END, _BATCH, _REFUSAL, _CUT = 8, 10, 11, 12, 13, 14
 _QUERIES = 5  # the purpose in the hello
 _MAX_QUERY = 1 << 16
-_MAX_BATCH = 256  # queries; those after a cut are sent again, so more would waste time if they are slow
+_MAX_BATCH = 256  # most queries in a batch; those after a cut are sent again, so more could waste time
 _MAX_BATCH_BYTES = 4 + _MAX_QUERY
 _MAX_STALLS = 3  # how often a replica may stall during a query before the query is given up
 _MAX_CONNECTIONS = 16
@@ -51,8 +51,8 @@ class _Lane:
         self.history = history
         self.takes_batches = bool(unpack_from("<32xQ", link.welcome or b"")[0] & 1)
         self.batch: deque[_Query] = deque()  # the unanswered queries
-        self.answer = io.BytesIO()  # what has arrived for the first of them
-        self.sent = 0.0  # when the batch was sent
+        self.answer = io.BytesIO()  # what has arrived of the answer to batch[0]
+        self.sent = 0.0  # time at which the batch was sent
 
     def send(self, batch: list[_Query], now: float) -> None:
         if self.takes_batches and not batch[0].long:
@@ -75,12 +75,12 @@ class Querying(Connecting):
         self._lanes: list[_Lane] = []
         self._waiting: OrderedDict[_Query, None] = OrderedDict()  # oldest first
         self._waiting_long: OrderedDict[_Query, None] = OrderedDict()
-        self._gave_up = -math.inf  # when a caller last left without an answer
-        self._needed = -math.inf  # when another connection was last needed
+        self._gave_up = -math.inf  # time at which a caller last left without an answer
+        self._needed = -math.inf  # time at which another connection was last needed
         self._batches = 0
 
     def hello(self) -> bytes:
-        self.history = ""  # each answer has its own
+        self.history = ""  # each answer names its own history
         return self.encode_hello(_QUERIES, None, Position())
 
     def step(self, now: float) -> None:

@@ -17,11 +17,11 @@ from itertools import zip_longest
 from ._link import CONFLICT, DENIED, FAILED, HELLO_TIMEOUT, UNAVAILABLE, Failure, Link, Place, error_of, silent_for
 
 # All times are in seconds.
-_MIN_PAUSE = 0.02  # between two turns of the first address
+_MIN_PAUSE = 0.02  # least time between two turns of the first address
 _PAUSE_DOUBLING = 0.5  # the pause between rounds doubles in this time
 _MAX_PAUSE = 0.8
 _REGROUP_TIME = 0.1  # how long replicas are usually unavailable when they exclude a failed one, with a margin
-_FALLBACK_DELAY = 0.3  # before a name's other IP version is tried
+_FALLBACK_DELAY = 0.3  # longest wait before a name's other IP version is tried
 _MAX_ATTEMPTS = 6  # connections that are being opened at a time
 _CROWDED_ATTEMPTS = 3  # while so many wait for TLS replicas, one of them is repeated only after _CROWDED_PAUSE
 _CROWDED_PAUSE = 1.0
@@ -89,11 +89,11 @@ def _look_up(name: str, port: int) -> Future[list[str]]:
 class Origin:
     """What one search of a client leaves to the next."""
 
-    place: Place | None = None  # the last that has welcomed the client
+    place: Place | None = None  # the last place that has welcomed the client
     failed: bool = False  # whether that place comes last instead of first
     not_before: float = -math.inf  # earliest time for the next turn of the first address
-    refused_since: float = math.inf  # since when every round was refused
-    refused_at: float = -math.inf  # when a round was last refused
+    refused_since: float = math.inf  # time since which every round was refused
+    refused_at: float = -math.inf  # time at which a round was last refused
 
     def arrange(self, hosts: list[str]) -> list[str]:
         """Orders the IP addresses of a name. They begin at the place or after it, and the IP versions alternate."""
@@ -176,7 +176,7 @@ class _Attempt:
     place: Place
     work: Link | Future[list[str]]  # a connection up to its welcome, or a lookup
     began: float
-    overdue: bool = False  # whether it has been silent for Service.silence
+    overdue: bool = False  # whether the peer has been silent for Service.silence
 
 
 @dataclass
@@ -184,7 +184,7 @@ class _Turn:
     """The state of an address within a round."""
 
     hosts: list[str] = field(default_factory=list)  # IP addresses that are still to be tried
-    fallback_at: float = math.inf  # when the next one is tried even if the last one is not overdue
+    fallback_at: float = math.inf  # time at which the next host is tried even if the last one is not overdue
     overdue: bool = False  # whether an attempt has become overdue, so that the next address may begin
 
 
@@ -201,7 +201,7 @@ class Search:
         self._origin = origin
         self._hello = hello
         self._began = now
-        self._round_at = now  # when the present round has begun, or will begin
+        self._round_at = now  # time at which the present round has begun, or will begin
         self._attempts: list[_Attempt] = []  # oldest first
         self._turns = [_Turn() for _ in service.addresses]
         self._begun = 0  # number of turns that the present round has begun
@@ -213,7 +213,7 @@ class Search:
         if now >= origin.refused_at + _REFUSAL_PATIENCE:
             origin.refused_since = math.inf
         self.failures = Failures(service, origin)
-        self.deadline = now  # when step is due although no link is ready
+        self.deadline = now  # time at which step is due although no link is ready
 
     def links(self) -> list[Link]:
         """Returns the connections that are being opened. The caller does their I/O."""

@@ -67,7 +67,7 @@ class Command:
     number: int
     data: bytes
     end: int  # length of all commands of the session up to this one
-    calls: int  # number of those that belong to calls
+    calls: int  # number of the session's commands up to this one that belong to calls
     call: Call | None
     result: bytes | None = None
 

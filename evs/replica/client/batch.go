@@ -16,9 +16,9 @@ type batch struct {
 	pool     *pool
 	conn     *conn
 	began    time.Time
-	frame    []byte     // nil once it is sent
-	requests []*request // the unanswered ones
-	answer   []byte     // what has arrived for the first of them
+	frame    []byte     // the encoded queries; nil once they are sent
+	requests []*request // requests that have no answer yet
+	answer   []byte     // what has arrived of the answer to requests[0]
 }
 
 // add adds a request, and reports false if it needs another batch. The first one always fits.

@@ -59,7 +59,7 @@ type Client struct {
 	welcome port.Welcome // answer to the first connection's handshake, which identifies the session
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	unused  sync.Pool // of *pendingCall; not global, because package synctest forbids sharing channels between tests
+	unused  sync.Pool // holds *pendingCall values for reuse; not global, because package synctest forbids sharing channels between tests
 
 	mu                  sync.Mutex
 	sent, received      uint64                        // sequence numbers of the last command accepted, and of the last result received

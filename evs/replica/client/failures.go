@@ -35,7 +35,7 @@ type failure struct {
 type failures struct {
 	addresses    []string
 	list         []failure
-	refusedSince time.Time // since when every round was refused; zero if the last one was not
+	refusedSince time.Time // time since which replicas have refused every round; zero if the last one was not
 }
 
 func (f *failures) index(p place) int {

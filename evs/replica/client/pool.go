@@ -25,13 +25,13 @@ const (
 // request is one try of a query.
 type request struct {
 	query  []byte // belongs to the caller, so it is read only under pool.mu while the request is queued
-	alone  bool   // whether it must not share a batch
+	alone  bool   // whether the query must not share a batch
 	borrow bool   // whether the caller wants only a connection, and sends the query itself
 	done   chan struct{}
 	outcome
 
 	// pool.mu guards these.
-	number    uint64 // in the order of arrival
+	number    uint64 // serial number of the request, in the order of arrival
 	queued    *list.Element
 	abandoned bool
 }
@@ -55,18 +55,18 @@ type pool struct {
 	open   context.Context // ends with the Reader
 
 	mu       sync.Mutex
-	queue    list.List // of *request, oldest first
+	queue    list.List // holds each *request that waits for a connection, oldest first
 	pending  int       // requests that are queued or in a batch
 	requests uint64    // number of requests so far
 	batches  int       // number of batches so far
-	gaveUpAt time.Time // when a caller last left without an answer
+	gaveUpAt time.Time // time at which a caller last left without an answer
 	conns    int       // idle and busy connections, but not lent ones
-	idle     []*conn   // the most recently used one is last
+	idle     []*conn   // connections without a batch; the most recently used one is last
 
 	from       origin             // where the next search begins
 	stopSearch context.CancelFunc // nil unless a search is in progress
-	neededAt   time.Time          // when another connection was last needed
-	caller     context.Context    // that of the latest query, whose values Options.Dial gets
+	neededAt   time.Time          // time at which another connection was last needed
+	caller     context.Context    // context of the latest query; Options.Dial gets its values
 }
 
 // do queues a request, and waits for its outcome. It reports false if ctx ends first.
@@ -204,7 +204,7 @@ func (p *pool) closeIdle() {
 
 // noteFailure leads further queries away from the replica of a failed connection.
 func (p *pool) noteFailure(c *conn, err error) {
-	p.closeIdle() // they lead to the same replica, or were idle even longer
+	p.closeIdle() // The idle connections lead to the same replica, or were idle even longer.
 	// A replica that may only have closed an idle connection is tried again.
 	if c.used && codeOf(err) == 0 && !errors.Is(err, os.ErrDeadlineExceeded) {
 		return
@@ -212,7 +212,7 @@ func (p *pool) noteFailure(c *conn, err error) {
 	if p.from == (origin{place: c.place}) {
 		p.from.failed = true
 		if p.stopSearch != nil {
-			p.stopSearch() // it has begun at that replica
+			p.stopSearch() // The search has begun at the failed replica.
 		}
 	}
 }
@@ -232,14 +232,14 @@ func (p *pool) search(ctx context.Context, stop context.CancelFunc) {
 		}
 		p.add(c)
 	case ctx.Err() != nil || err == errUnwanted:
-	case p.conns > 0: // they carry the queries, although new connections are refused
+	case p.conns > 0: // The existing connections carry the queries, although new ones are refused.
 		return
 	default:
 		p.failQueued(err)
 	}
 	p.dispatch()
 	if slices.Contains(p.idle, c) {
-		c.used = true // the replica may close it before its first query
+		c.used = true // The replica may close an idle connection before its first query.
 	}
 }
 

@@ -56,9 +56,9 @@ type attempt struct {
 	place
 	lookup  bool
 	cancel  context.CancelFunc
-	overdue bool // whether it has been silent for Options.Timeout
+	overdue bool // whether the peer has been silent for Options.Timeout
 
-	progress  atomic.Pointer[time.Time] // when it began, or last heard from its peer
+	progress  atomic.Pointer[time.Time] // time at which the attempt began, or last heard from its peer
 	connected atomic.Bool               // whether the peer has accepted the connection
 	answering atomic.Bool               // whether a heartbeat has arrived
 
@@ -72,8 +72,8 @@ func (a *attempt) noteProgress() { a.progress.Store(new(time.Now())) }
 
 // turn is the state of an address within a round.
 type turn struct {
-	endpoints  []string  // those that are still to be tried
-	fallbackAt time.Time // when the next one is tried even if the last one is not overdue; zero for never
+	endpoints  []string  // endpoints of the address that are still to be tried
+	fallbackAt time.Time // time at which the next endpoint is tried even if the last one is not overdue; zero for never
 	overdue    bool      // whether an attempt has become overdue, so that the next address may begin
 }
 
@@ -90,10 +90,10 @@ type search struct {
 	began  time.Time
 	wakeAt time.Time // earliest time that advance waits for
 
-	attempts []*attempt // in progress, oldest first
-	turns    []turn     // by address
+	attempts []*attempt // attempts in progress, oldest first
+	turns    []turn     // one turn for each of Options.Addresses
 	begun    int        // number of turns that the present round has begun
-	roundAt  time.Time  // when the present round has begun, or will begin
+	roundAt  time.Time  // time at which the present round has begun, or will begin
 	failures failures
 }
 
@@ -322,7 +322,7 @@ func (s *search) remove(a *attempt) {
 // finish handles an attempt that has ended without a connection.
 func (s *search) finish(a *attempt) {
 	if s.ctx.Err() != nil || !slices.Contains(s.attempts, a) {
-		return // its error says only that it was cancelled
+		return // The attempt's error says only that it was cancelled.
 	}
 	s.remove(a)
 	if a.lookup {

@@ -27,7 +27,7 @@ type script struct {
 	began time.Time
 
 	mu            sync.Mutex
-	behaviours    map[string][]string // by endpoint
+	behaviours    map[string][]string // maps an endpoint to how it treats connections
 	turns         map[string]int
 	dials         []time.Duration
 	open, maxOpen int

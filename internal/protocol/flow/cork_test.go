@@ -13,7 +13,7 @@ func TestGapGrowsWithTheShortDatagramsUnderWay(t *testing.T) {
 	for name, c := range map[string]struct {
 		data              Amount
 		stamps            int
-		queues            [4]int64 // on the path to each member
+		queues            [4]int64 // queueing delay on the path to each member
 		dataGap, stampGap int64
 	}{
 		"a light load":           {data: short(2), stamps: 2, queues: [4]int64{ms, 0, ms, ms}},

@@ -39,12 +39,12 @@ type Stats struct {
 
 type member struct {
 	smoothed average
-	latest   [7]int32 // the newest first
-	sampled  bool     // whether it has a sample from this configuration
+	latest   [7]int32 // the last samples, newest first
+	sampled  bool     // whether the member has a sample from this configuration
 
 	// The recent minimum is that of two consecutive intervals.
 	samples           uint8 // number of samples in the present interval, up to minSamples
-	present, previous int64 // their shortest samples; 0 = none
+	present, previous int64 // shortest sample of each interval; 0 = none
 	until             int64 // time at which the present interval ends, if it has enough samples
 }
 

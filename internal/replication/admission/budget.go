@@ -25,8 +25,8 @@ const (
 type Budget struct {
 	rates    [3]float64 // commands per ns in the last periods; the highest counts, so that a rare slow command does not
 	measured bool       // whether a period has ended
-	commands int64      // applied in the present period
-	busy     int64      // time for them
+	commands int64      // number of commands applied in the present period
+	busy     int64      // time spent applying commands in the present period
 
 	commitTimes [3]int64 // the last times from a submission to its commit; the median counts
 	timed       uint64   // serial number of the batch whose commit is being timed; 0 = none

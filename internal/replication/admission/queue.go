@@ -12,7 +12,7 @@ type Ticket[T any] struct {
 	list     *list.List // the list in which the call waits, or nil
 	element  *list.Element
 	admitted int64 // time at which the call has left the queue
-	ahead    int   // number of calls that were under way then
+	ahead    int   // number of calls that were under way at the admission
 }
 
 // SetDeadline notes when the caller will give up, unless it is Patient.
@@ -52,7 +52,7 @@ const (
 // expire. So while callers keep giving up, calls that would be answered too late are passed over. They go only if no other
 // call waits, the newest first. A call without a deadline is delayed by a bounded time at most.
 type Queue[T any] struct {
-	waiting, passed list.List // of *Ticket[T], oldest first
+	waiting, passed list.List // the *Ticket[T] of calls that wait in order, and of those passed over; oldest first
 	giveUps         giveUps
 
 	flight    int64 // time from the admission to the answer of the last answered call

@@ -7,7 +7,7 @@ type pool[T any] struct {
 	due, filling []*Lane[T] // the lanes in these states, in the order of their turns
 
 	batches, bytes int  // number and size of the submitted batches without an answer
-	commands       int  // number of requests in them
+	commands       int  // number of submitted requests without an answer
 	waiting        int  // number of requests that are not submitted
 	staysPaced     bool // whether the pool was saturated, and still has many requests
 }
