@@ -40,6 +40,22 @@ func withDescriptor(f *os.File, call func(fd int) error) error {
 	return cmp.Or(closed, err)
 }
 
+// surelySame reports whether f is the file that has its name. It returns false if it cannot tell.
+//
+// Unlike os.Stat, it does not ask for the timestamps. From Linux 6.13 on, that makes the next write store a more exact
+// time, so each record would also change the inode.
+func surelySame(f *os.File) bool {
+	var open, named unix.Statx_t
+	err := cmp.Or(
+		withDescriptor(f, func(fd int) error { return unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_INO, &open) }),
+		unix.Statx(unix.AT_FDCWD, f.Name(), 0, unix.STATX_INO, &named),
+	)
+	if err != nil || open.Mask&named.Mask&unix.STATX_INO == 0 {
+		return false
+	}
+	return open.Ino == named.Ino && open.Dev_major == named.Dev_major && open.Dev_minor == named.Dev_minor
+}
+
 func (f osFile) isExclusive() bool {
 	if named, err := os.Lstat(f.Name()); err != nil || !named.Mode().IsRegular() {
 		return false
