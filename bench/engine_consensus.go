@@ -56,6 +56,7 @@ func raftEngine() *engine {
 			validateAtLeader(s, refuse)
 			return
 		}
+		refuse(s.Reads > 0, "reads", s.Reads, "only the leader can read, and it is to be killed; use --kill member")
 		refuse(s.Stream || s.InFlight > 0, "kill", s.Kill, "a follower forwards single commands; leave out --stream and --in-flight")
 	}
 	return e
@@ -64,7 +65,8 @@ func raftEngine() *engine {
 func etcdEngine() *engine {
 	e := consensusEngine("etcd")
 	e.hidesOrder = true
-	e.lacks = e.lacks.and("stream", "its client waits for each answer").and("pause", lackedByOthers["pause"])
+	e.lacks = e.lacks.and("stream", "its client waits for each answer").and("pause", lackedByOthers["pause"]).
+		and("reads", "bench cannot see its state to check them; use --engine replica or raft")
 	e.prepare = func(_ context.Context, b *bench) error {
 		if _, err := exec.LookPath("etcd"); err != nil && b.machines == nil {
 			return fmt.Errorf("the program etcd is %w (Debian package etcd-server)", cclient.ErrMissing)

@@ -43,8 +43,12 @@ func describeCheck(results []Result) string {
 	if !slices.ContainsFunc(right, func(r Result) bool { return !r.engine().service }) {
 		verb, noun = "applied", "commands"
 	}
-	return fmt.Sprintf("Checked in %s: %s %s the same %s %s %s. None was lost, and none came twice.",
+	text := fmt.Sprintf("Checked in %s: %s %s the same %s %s %s. None was lost, and none came twice.",
 		runs, who, verb, grouped(float64(count)), noun, order)
+	if slices.ContainsFunc(right, func(r Result) bool { return r.Reads > 0 }) {
+		text += " No read showed fewer commands than had been answered at its caller's host."
+	}
+	return text
 }
 
 // describeArrival returns the text of describeCheck if no run has an order to check. For runs of plain sockets, it can

@@ -65,6 +65,7 @@ func (w *row) takeMedians() {
 	}
 	r.LatencyUS = latency(func(r *Result) *Latency { return r.LatencyUS })
 	r.LatencyOthersUS = latency(func(r *Result) *Latency { return r.LatencyOthersUS })
+	r.LatencyReadsUS = latency(func(r *Result) *Latency { return r.LatencyReadsUS })
 	_, _, r.ClockUncertaintyUS = spread(right, func(r *Result) float64 { return r.ClockUncertaintyUS })
 	r.OfferedPerS = median(func(r *Result) float64 { return r.OfferedPerS })
 	r.RateNotReached = 2*missedRates(right) >= max(1, len(right)) // then a median would come from such a run

@@ -319,8 +319,10 @@ func (c *cluster) collect(ctx context.Context) ([][]*worker.Outcome, error) {
 			c.strangers += w.outcome.State.Refused
 			continue
 		}
+		// With reads, a gateway's callers run side by side, and do not learn the order of their commands.
+		hidesOrder := c.scenario.engine().hidesOrder || c.scenario.Reads > 0 && w.host > c.scenario.Hosts
 		for _, client := range w.outcome.Clients {
-			if n := len(client.Order.Senders); n != c.scenario.Senders && !c.scenario.engine().hidesOrder {
+			if n := len(client.Order.Senders); n != c.scenario.Senders && !hidesOrder {
 				return nil, fmt.Errorf("%s: an outcome of %d senders, not %d", w.Name(), n, c.scenario.Senders)
 			}
 		}

@@ -43,6 +43,7 @@ const (
 //   - For Corosync, Detect sets token, with a token_coefficient of 0. When Raft's leader is killed, Detect sets its
 //     heartbeat and election timeouts, and the other servers forward their callers' commands to the leader.
 //   - With Queries, the outside client sends one command, and checks that each answer shows the state after it.
+//   - With Reads, the outside client has InFlight callers. They check their reads, and not the results of their commands.
 //   - During a backup, the outside client takes and checks it, and the gap counts until it has ended. During a change of the
 //     version, the last replica is closed and opened again, and the gap counts until results have the new version.
 //   - A Follower that reads checks all events. One that hangs stops reading at the first.
@@ -114,7 +115,8 @@ type Scenario struct {
 	PortBuffer int     `json:"port_buffer_kb,omitempty"` // kB that may wait at each port of the switch; 0 = 128
 	BulkTCP    int     `json:"bulk_tcp,omitempty"`       // number of TCP streams from a further host to the last one
 
-	Stream bool `json:"stream,omitempty"` // whether one caller on each host gives commands without waiting for each
+	Stream bool `json:"stream,omitempty"`        // whether one caller on each host gives commands without waiting for each
+	Reads  int  `json:"reads_percent,omitempty"` // percent of the calls of a service that are linearizable reads
 
 	InFlight int    `json:"in_flight,omitempty"` // commands that a stream, or else a client outside the cluster, keeps unanswered
 	State    int    `json:"state_mb,omitempty"`  // MB of state that the replicated service holds before its outside client begins
@@ -157,6 +159,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 		"failure timeout of Stampede, Corosync's token, and Raft's killed leader (default their own; 3s for Stampede if nothing fails)")
 	flags.BoolVar(&s.CrashNotice, "crash-notice", s.CrashNotice, "let a host that is killed tell the others at once")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
+	flags.IntVar(&s.Reads, "reads", s.Reads, "percent of the calls of a replicated service that are linearizable reads, up to 99")
 	flags.BoolVar(&s.Stream, "stream", s.Stream,
 		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight,
@@ -359,6 +362,9 @@ func (s *Scenario) Validate() error {
 	s.validateLimits(refuse)
 	s.validateEngine(refuse)
 	s.validateGateway(refuse)
+	if s.Reads != 0 {
+		s.validateReads(refuse)
+	}
 	if s.Echo {
 		s.validateEcho(refuse)
 	}
@@ -425,6 +431,14 @@ func (s *Scenario) validateEcho(refuse func(bool, string, ...any)) {
 	refuse(s.Rate == 0, "echo with rate 0: requests are timed from when they were due")
 	refuse(vias.of(s.Via).inC() || s.Clients > 1, "echo with via %s and %d clients: each host has one program, in Go", s.Via, s.clients())
 	refuse(e.baseline && s.Size > sock.MaxDatagram, "size %d with echo and engine roundtrip: a datagram has at most %d bytes", s.Size, sock.MaxDatagram)
+}
+
+func (s *Scenario) validateReads(refuse func(bool, string, ...any)) {
+	refuse(s.Reads < 0 || s.Reads > 99, "reads %d is not within 0 to 99 percent: it takes some commands to notice a stale read", s.Reads)
+	refuse(!s.engine().service, "reads %d with engine %s: only a replicated service has them; %s", s.Reads, s.Engine, needsReplica)
+	refuse(s.Stream, "reads %d with stream: a stream carries only commands; use --clients instead", s.Reads)
+	refuse(s.Queries || s.During != "" || s.Follower != "", "reads %d with queries, during or follower: these have their own load; choose one", s.Reads)
+	refuse(s.InFlight > MaxClients, "reads %d with in-flight %d: each call in flight takes a caller; use at most %d", s.Reads, s.InFlight, MaxClients)
 }
 
 // The values of During and Follower.
@@ -501,6 +515,9 @@ func (s Scenario) named() Scenario {
 		if s.Name += " stream"; s.InFlight > 0 {
 			s.Name += fmt.Sprintf(" of %d", s.InFlight)
 		}
+	}
+	if s.Reads > 0 {
+		s.Name += fmt.Sprintf(", %d %% reads", s.Reads)
 	}
 	switch {
 	case s.breaksLink():

@@ -19,6 +19,8 @@ func Work(ctx context.Context, in io.Reader, out io.Writer) error {
 
 // Service is a replicated service, as one host sees it. For Scenario.Stream it needs two further methods:
 // Send(context.Context, []byte) error submits a command, and Receive(context.Context) error waits for the next answer.
+// For Scenario.Reads it needs Read(ctx context.Context, f func()) error, which calls f when Host.Apply has got all
+// commands that were answered before.
 type Service interface {
 	// Do gives a command to the service, and returns when it has taken effect. caller counts from 0.
 	Do(ctx context.Context, caller int, command []byte) error

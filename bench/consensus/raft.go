@@ -18,6 +18,7 @@ import (
 
 type raftService struct {
 	*raft.Raft
+	*leaderReads
 	futures chan raft.ApplyFuture // commands of Send that were not received yet, oldest first
 }
 
@@ -88,7 +89,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 			if h.LeaderTimeout > 0 {
 				return newForwarder(r, h)
 			}
-			return raftService{r, make(chan raft.ApplyFuture, replica.Window)}, nil
+			return raftService{Raft: r, leaderReads: &leaderReads{raft: r}, futures: make(chan raft.ApplyFuture, replica.Window)}, nil
 		}
 		if leader == self.Address {
 			r.LeadershipTransferToServer(first.ID, first.Address).Error() // if it fails, it is tried again

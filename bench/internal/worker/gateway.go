@@ -41,6 +41,9 @@ func openGateway(ctx context.Context, a *Assignment) (*System, error) {
 	if g.client, err = outside.Connect(ctx, g.options); err != nil {
 		return nil, err
 	}
+	if s.ReadPercent > 0 {
+		return openOutsideCallers(*a, g.client, g.options)
+	}
 	x := &System{Clients: []Runner{g}, State: func() *State { return nil }, Close: g.client.Close}
 	if s.Backup {
 		g.disturbing.Store(true)
@@ -159,15 +162,21 @@ type queryService struct {
 func (s *queryService) Do(ctx context.Context, _ int, query []byte) error {
 	s.answer.Reset()
 	_, err := s.Query(ctx, query, &s.answer)
-	if b := s.answer.Bytes(); err == nil && (len(b) != 16 || beginning(b) != beginning(query) || beginning(b[8:]) != s.chain) {
+	if b := s.answer.Bytes(); err == nil && (len(b) != answerBytes || beginning(b) != beginning(query) || beginning(b[8:]) != s.chain) {
 		return fmt.Errorf("%w: query %x has the answer %x, and the hash of the commands is %x", errWrongDelivery, beginning(query), b, s.chain)
 	}
 	return err
 }
 
-// query is Access.Query. The answer is the beginning of the query, and the hash of all commands so far.
+// answerBytes is the length of the answer to a query. It has eight bytes each for the beginning of the query, the hash of
+// all commands so far, and their number.
+const answerBytes = 24
+
+// query is Access.Query.
 func (t *Tally) query(query []byte) func(io.Writer) error {
-	answer := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, beginning(query)), t.state.Chain)
+	answer := binary.LittleEndian.AppendUint64(make([]byte, 0, answerBytes), beginning(query))
+	answer = binary.LittleEndian.AppendUint64(answer, t.state.Chain)
+	answer = binary.LittleEndian.AppendUint64(answer, t.state.Hosts[0].Applied)
 	return func(w io.Writer) error {
 		_, err := w.Write(answer)
 		return err

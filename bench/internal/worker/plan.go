@@ -40,6 +40,8 @@ type Workload struct {
 	Queries  bool // whether the gateway sends queries instead of commands
 	StateMB  int  // size of the state before the run begins
 	Follower Follower
+
+	ReadPercent int // share of the calls that are linearizable reads
 }
 
 // Subject is the kind of system that a worker opens.

@@ -94,6 +94,13 @@ func (t *Tally) Restore(r io.Reader) error {
 	return err
 }
 
+// appliedOf returns how many commands of a host have been applied.
+func (t *Tally) appliedOf(host int) uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.state.Hosts[host-1].Applied
+}
+
 // complete reports whether all commands of the surviving hosts have been applied at this replica.
 func (t *Tally) complete() bool {
 	t.mu.Lock()

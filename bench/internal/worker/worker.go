@@ -106,6 +106,7 @@ type Client struct {
 	Backup    time.Duration `json:",omitempty"` // time that the outside client's backup of the service took; 0 without one
 	Order     Digest
 	Own, All  Bars    // histograms of latency in ns: of the messages that the client's host sent, and of all
+	Reads     Bars    `json:",omitempty"` // the part of Own that belongs to the reads of a service
 	Late      Delay   // µs from a message's scheduled time to its sending; zero at full speed, in C, for services and with raw sockets
 	Peaks     []int64 `json:",omitempty"` // highest latency (ns) of the host's own messages in each hundredth of the measured time; nil in C and raw
 }

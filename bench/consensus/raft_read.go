@@ -1,0 +1,68 @@
+package main
+
+import (
+	"context"
+	"sync"
+
+	"github.com/hashicorp/raft"
+)
+
+// leaderReads makes linearizable reads at the leader. They write nothing to the log, and fail at a follower.
+//
+// A read need not wait for the commit index to be applied: all commands and reads are answered from the leader's state
+// machine, so that has all that any caller has seen. Only a new leader must first apply the commands of earlier terms.
+type leaderReads struct {
+	raft *raft.Raft
+
+	mu   sync.Mutex
+	next *verification // the verification that has not begun, and that new reads may therefore share; nil = none
+
+	verifying sync.Mutex // held during a verification
+	readyTerm uint64     // latest term in which this server has applied all commands of earlier terms
+}
+
+// verification is a check that this server still leads.
+type verification struct {
+	done chan struct{}
+	err  error
+}
+
+// Read calls f after a verification that began after the call. The first read that needs a verification makes it itself,
+// so that a single caller pays for no further goroutine.
+func (l *leaderReads) Read(_ context.Context, f func()) error {
+	l.mu.Lock()
+	isFirst := l.next == nil
+	if isFirst {
+		l.next = &verification{done: make(chan struct{})}
+	}
+	v := l.next
+	l.mu.Unlock()
+
+	if isFirst {
+		l.verifying.Lock()
+		l.mu.Lock()
+		l.next = nil
+		l.mu.Unlock()
+		v.err = l.verify()
+		close(v.done)
+		l.verifying.Unlock()
+	}
+	<-v.done
+	if v.err == nil {
+		f()
+	}
+	return v.err
+}
+
+func (l *leaderReads) verify() error {
+	if err := l.raft.VerifyLeader().Error(); err != nil {
+		return err
+	}
+	if term := l.raft.CurrentTerm(); term != l.readyTerm {
+		if err := l.raft.Barrier(0).Error(); err != nil {
+			return err
+		}
+		l.readyTerm = term
+	}
+	return nil
+}
