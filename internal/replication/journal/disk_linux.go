@@ -40,20 +40,16 @@ func withDescriptor(f *os.File, call func(fd int) error) error {
 	return cmp.Or(closed, err)
 }
 
-// surelySame reports whether f is the file that has its name. It returns false if it cannot tell.
+// identify returns the ID of the file at path, or false if it cannot tell.
 //
-// Unlike os.Stat, it does not ask for the timestamps. From Linux 6.13 on, that makes the next write store a more exact
-// time, so each record would also change the inode.
-func surelySame(f *os.File) bool {
-	var open, named unix.Statx_t
-	err := cmp.Or(
-		withDescriptor(f, func(fd int) error { return unix.Statx(fd, "", unix.AT_EMPTY_PATH, unix.STATX_INO, &open) }),
-		unix.Statx(unix.AT_FDCWD, f.Name(), 0, unix.STATX_INO, &named),
-	)
-	if err != nil || open.Mask&named.Mask&unix.STATX_INO == 0 {
-		return false
+// Unlike os.Stat, it does not ask for the timestamps. From Linux 6.13 on, asking makes the next write store a more
+// exact time, so each record would also change the inode.
+func identify(path string) (id fileID, ok bool) {
+	var s unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO, &s) != nil || s.Mask&unix.STATX_INO == 0 {
+		return fileID{}, false
 	}
-	return open.Ino == named.Ino && open.Dev_major == named.Dev_major && open.Dev_minor == named.Dev_minor
+	return fileID{unix.Mkdev(s.Dev_major, s.Dev_minor), s.Ino}, true
 }
 
 func (f osFile) isExclusive() bool {
