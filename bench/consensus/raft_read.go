@@ -11,6 +11,9 @@ import (
 //
 // A read need not wait for the commit index to be applied: all commands and reads are answered from the leader's state
 // machine, so that has all that any caller has seen. Only a new leader must first apply the commands of earlier terms.
+//
+// VerifyLeader also counts replies to requests that were sent before it was called. So a read can take less than a round
+// trip, and its guarantee is a little weaker than that of Replica.Read.
 type leaderReads struct {
 	raft *raft.Raft
 
