@@ -237,6 +237,9 @@ func (l *loop) collect(now int64) {
 	e := l.core
 	r := l.out.afterPass(now, e.Returned(), e.Ordered(), l.blockedByApp(), l.usefulBacklog(), l.loans)
 	l.loans, l.waiting = r.ended, r.waiting
+	if r.waiting > 0 && e.Session() != nil {
+		e.Session().RequestStamps() // Flush waits for them, and a blocked sender for their credit.
+	}
 	if r.sendDelay >= 0 {
 		l.counters.SendDelay.Record(r.sendDelay)
 	}

@@ -41,7 +41,7 @@ type Counters struct {
 	WalkLag perf.Histogram
 	// StampDelay is how long, in ns, the oldest datagram that a step of the sequencer stamps had waited
 	// for its stamp; 0 = it arrived in the same pass. For a datagram behind a gap it counts from the last
-	// stamp of its sender.
+	// stamp of its sender. The stamp of an UNORDERED message may wait for Timers.Retry on purpose.
 	StampDelay perf.Histogram
 	// AckDelay is how long, in ns, the oldest unacknowledged progress waited for an acknowledgement;
 	// 0 = it was sent in the same pass.

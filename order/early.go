@@ -53,6 +53,7 @@ func (s *Session) Advance(now int64) bool {
 // frees nothing, so its headers may acknowledge less than those of a Step, which must follow soon. If Emit
 // returns false, that Step is due at once. The datagrams must be sent before it.
 func (s *Session) Emit(now int64, q Source, out *batch.SendBatch) (stepCanWait bool) {
+	s.attachLazyStamps(now, q)
 	if s.phase != running || s.audit.isolated || s.lastSafe > s.stable {
 		return false
 	}

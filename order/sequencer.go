@@ -8,7 +8,7 @@ import (
 
 // The sequencer decides the agreed order. At the end of each step it stamps
 // whatever has arrived of the other streams without a gap, and its stream is
-// what the walk of all members reads. Under load, stamps can wait briefly (see postpone).
+// what the walk of all members reads. Under load, stamps can wait briefly (see postpone and lazystamp.go).
 //
 // It can hand this role over to another member (handover.go says when):
 //
@@ -37,6 +37,8 @@ type stamper struct {
 	lastHandoff uint64   // sequence number of the datagram with which this processor last gave up the sequencer's role; 0 = none
 	stampedAt   int64    // time (ns) of the last stamp
 	postponed   int64    // time (ns) until which stamps wait for more datagrams; never = they do not
+	lazy        bool     // whether the last step has left lazy stamps waiting
+	requested   bool     // whether a member has asked for its stamp since the last stamp
 
 	preferred  []int // indexes of the members that are preferred as the sequencer; empty = no preference
 	chooser    role.Chooser
@@ -48,12 +50,16 @@ type stamper struct {
 func (s *Session) Sequencer() wire.ProcessorID { return s.ids[s.walk.sequencer] }
 
 // run does the work of the sequencer, if this processor has that role.
-func (p *stamper) run(now int64) {
+func (p *stamper) run(now int64, mayBeLazy bool) {
 	p.postponed = never
+	p.lazy = false
 	if !p.walk.isSequencer() || p.walk.awaitingAccept && !p.accept() {
 		return
 	}
-	p.stamp(now)
+	p.lazy = mayBeLazy && p.postponeLazily(now)
+	if !p.lazy {
+		p.stamp(now)
+	}
 	if !p.cfg.FixedSequencer {
 		p.choose(now)
 	}
@@ -133,6 +139,7 @@ func (p *stamper) noteStamped(now int64, st *stream) (since int64) {
 	if st.prefix > p.stamped[st.member] && st.unstampedSince > 0 {
 		since, st.unstampedSince = st.unstampedSince, 0
 		p.stampedAt = now
+		p.requested = false
 		if st.high > st.prefix {
 			st.unstampedSince = now
 		}
