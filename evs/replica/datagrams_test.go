@@ -49,6 +49,9 @@ func TestDatagramsOfALoneCaller(t *testing.T) {
 				return err
 			})
 			read := count(func() error { return r.Read(t.Context(), func() {}) })
+			if min(command, read) < 1 {
+				t.Fatal("the metrics do not count the datagrams")
+			}
 			if command > 5.3 || read > 3.3 {
 				t.Errorf("at replica %d, a command takes %.1f datagrams, and a read %.1f", id, command, read)
 			}
