@@ -125,7 +125,7 @@ func (m *machine) commit() (err error) {
 	if err != nil {
 		return err
 	}
-	m.state.Lock()
+	m.lockForWork()
 	defer m.state.Unlock()
 	t.lost = ErrClosed
 	if err := t.keeper.Commit(checkpoint); err != nil {
