@@ -58,7 +58,7 @@ func (s *SnapshotInfo) same(t *SnapshotInfo) bool {
 	return s.Index == t.Index && s.Sum == t.Sum && s.Bytes == t.Bytes
 }
 
-// want asks for what this replica lacks to follow the epoch.
+// want asks for what this replica lacks to follow the epoch (rule 9).
 func (e *epoch) want() {
 	f := &e.fetch
 	copies := e.fetchesCopy() && f.received.Index == 0
@@ -183,7 +183,7 @@ func (e *epoch) onPiece(from uint32, m piece) {
 	e.adopt()
 }
 
-// keepCommitted puts the entries of the epoch up to k, which are committed, into the log. The log loses its own
+// keepCommitted puts the entries of the epoch up to k, which are committed, into the log (rule 12). The log loses its own
 // end only from the first entry on that differs: entries after k may be accepted here, and committed by that.
 func (e *epoch) keepCommitted(k uint64) {
 	for len(e.fetched) > 0 && e.ledger.log.has(position{e.fetched[0].Epoch, e.verified + 1}) {
@@ -235,7 +235,7 @@ func (e *epoch) received(s SnapshotInfo) {
 	}
 }
 
-// install puts a received snapshot in the place of the log up to there. What it has is committed, so this is
+// install puts a received snapshot in the place of the log up to there (rule 12). What it has is committed, so this is
 // possible whenever an epoch is open here that this replica has not adopted. Before that, its log may be the
 // base. It returns the snapshot's index if the state is to be restored from it, and otherwise 0.
 func (e *epoch) install() (restored uint64) {

@@ -21,13 +21,18 @@ type exchange struct {
 	listening
 }
 
+// phase is how far the exchange has come. A Call or a new configuration leads from any phase to collecting.
+//
+//	awaitingCall ── Call ──> collecting ── majority of States ──> promising ── majority of Promises ──> open
+//
+// A replica returns to awaitingCall if it cannot take part in the epoch that the others open.
 type phase uint8
 
 const (
 	awaitingCall phase = iota // the replica ignores ordered messages until a Call or a new configuration starts an exchange of log states
 	collecting                // the replica collects the other replicas' log states, to choose the log for a new epoch
-	promising
-	open
+	promising                 // the base and the number of the epoch are chosen, and the replica collects Promises
+	open                      // the epoch takes commands
 )
 
 // round is one exchange, and the epoch that it leads to.
@@ -35,15 +40,12 @@ type round struct {
 	name         exchangeName
 	number       uint64         // number of the epoch; 0 until the exchange is decided
 	floor        uint64         // highest epoch promised by the replica that requested this exchange; 0 if a new configuration began the exchange
-	states       []state        // the replicas' reports of their logs, in the order of delivery, up to the one that decides the exchange
+	states       states         // the replicas' reports of their logs, in the order of delivery, up to the one that decides the exchange
 	participants []uint32       // processor IDs of all replicas that have reported their logs in this exchange, even after its decision
 	revisions    map[uint32]int // highest revision of each replica that has offered one in this exchange
 	lineage      uint64         // ID of the service's history: the first that a replica reports in the exchange, or else a new one; 0 = none yet
-	sets         []voterSet     // sets of voters, in each of which the exchange needs a majority
-	base         state          // report of the replica whose log the new epoch continues
-	settled      uint64         // highest committed log index in the replicas' reports, up to the one that decides the exchange
+	decision                    // what follows from states
 	prolonged    bool           // whether the exchange has needed more States than release 0.10.0 and older wait for
-	founding     bool           // whether the exchange creates the service: all first voters have reported, and no report has a log entry
 	promised     []uint32       // processor IDs of the replicas whose promise to join the new epoch has been delivered
 	owesPromise  bool           // whether this replica must still send its promise to join the new epoch, once the epoch's number is on disk
 	wanted       uint64         // exchange.running when the exchange began; if it is not 0, the States of other lineages are ignored
@@ -88,7 +90,7 @@ func (x *exchange) onCall(from uint32, m call) {
 	}
 }
 
-// begin starts a new exchange. The State describes the log in memory, even if it is not on disk yet. A replica that
+// begin starts a new exchange (rule 1). The State describes the log in memory, even if it is not on disk yet. A replica that
 // loses entries in a crash sends a new State when it restarts.
 func (x *exchange) begin(name exchangeName, floor uint64) {
 	if x.ledger.Lineage != 0 {
@@ -113,7 +115,7 @@ func (x *exchange) tellState() {
 	x.out.send(stateMessage, 0, &state{exchange: x.name, life: x.env.Life, Head: l.Head, last: l.log.last(), sets: l.log.sets})
 }
 
-// onState takes the States in the order of their delivery, until there is a majority. That is the same
+// onState takes the States in the order of their delivery, until there is a majority (rule 3). That is the same
 // State at all replicas, so they all come to the same result. Later States are ignored.
 func (x *exchange) onState(m state) {
 	if m.exchange != x.name {
@@ -129,7 +131,7 @@ func (x *exchange) onState(m state) {
 	if !slices.Contains(x.participants, m.from) {
 		x.participants = append(x.participants, m.from)
 	}
-	if x.phase != collecting || slices.ContainsFunc(x.states, func(s state) bool { return s.from == m.from }) {
+	if x.phase != collecting || x.state(m.from) != nil {
 		return
 	}
 	if x.wanted != 0 && m.lineage != 0 && m.lineage != x.wanted {
@@ -141,107 +143,25 @@ func (x *exchange) onState(m state) {
 		return
 	}
 	x.states = append(x.states, m)
-	if x.decide() {
-		x.promise()
-	}
-}
-
-// decide chooses the base: the log with the newest last entry, or the longest of these. It reports whether a
-// majority has sent a State. Only replicas with Counts set are counted. A majority is needed in the voter set at
-// the last committed entry, and in each later set in the base, because these may be committed, too.
-func (x *exchange) decide() bool {
-	x.base, x.settled = x.states[0], 0
-	for _, s := range x.states {
-		if newer(&s, &x.base) {
-			x.base = s
-		}
-		x.settled = max(x.settled, s.Committed)
-	}
-	x.sets = inForce(x.base.sets, x.settled)
-	x.founding = false
+	x.decision = decide(x.states)
 	if x.base.last.index == 0 {
-		if x.sets = x.founders(); x.foundersErr != nil {
-			return false
+		x.foundersErr = cmp.Or(x.states.checkFounders(), x.foundersErr)
+		if x.foundersErr != nil || x.wanted != 0 { // If it wants one lineage, this replica may have ignored a State with data.
+			return
 		}
-		if x.wanted != 0 { // this replica may have ignored a State with data
-			return false
-		}
-		// The founders have nothing, and neither has any replica that they have heard: see listening.
-		x.founding = !slices.ContainsFunc(x.sets[0].ids, func(id uint32) bool { return x.state(id) == nil }) && len(x.sets[0].ids) > 0
 	}
-	if x.founding {
-		return true
-	}
-	if !majority(x.sets, x.counts) {
-		return false
-	}
-	if sets := inForce(x.base.sets, x.committedInBase()); !majority(sets, x.counts) {
-		x.sets = sets
+	if x.complete {
+		x.promise()
+	} else if x.endsForOldReleases() {
 		x.prolonged = true
-		return false
 	}
-	return true
 }
 
-// counts reports whether a replica has sent a State that counts toward a majority.
-func (x *exchange) counts(id uint32) bool {
-	s := x.state(id)
-	return s != nil && s.Counts
-}
+// state returns the State of a replica in this exchange, or nil.
+func (x *exchange) state(id uint32) *state { return x.states.of(id) }
 
-// committedInBase returns the index up to which the States prove that the base is committed. Only a log that ends in the same
-// epoch is sure to be a prefix of it. Another one may have committed a different entry where the base has a change of the voters.
-// Once the voters at this index have a majority, the base has all committed entries, so x.settled holds for it, too.
-func (x *exchange) committedInBase() (index uint64) {
-	for _, s := range x.states {
-		if s.last.epoch == x.base.last.epoch {
-			index = max(index, s.Committed)
-		}
-	}
-	return index
-}
-
-// promiseName returns the name of the exchange in Promises. If it was prolonged, replicas of older releases may have
-// chosen another base. A different name keeps each side from counting the Promises of the other.
-func (x *exchange) promiseName() exchangeName {
-	name := x.name
-	if x.prolonged {
-		name.life = ^name.life
-	}
-	return name
-}
-
-func newer(a, b *state) bool {
-	return cmp.Or(cmp.Compare(a.last.epoch, b.last.epoch), cmp.Compare(a.last.index, b.last.index), cmp.Compare(b.from, a.from)) > 0
-}
-
-func (x *exchange) state(id uint32) *state {
-	if i := slices.IndexFunc(x.states, func(s state) bool { return s.from == id }); i >= 0 {
-		return &x.states[i]
-	}
-	return nil
-}
-
-// founders returns the list of founders. Replicas that are no founders may have an empty one.
-func (x *exchange) founders() []voterSet {
-	var first *state
-	for i := range x.states {
-		switch s := &x.states[i]; {
-		case len(s.sets[0].ids) == 0:
-		case first == nil:
-			first = s
-		case !slices.Equal(s.sets[0].ids, first.sets[0].ids):
-			x.foundersErr = fmt.Errorf("%w: processor %d has %v, processor %d has %v", ErrFounders, first.from, first.sets[0].ids, s.from, s.sets[0].ids)
-		}
-	}
-	if first == nil {
-		return []voterSet{{}}
-	}
-	return first.sets[:1]
-}
-
-// promise ends the exchange and chooses the new epoch: one more than any number promised before. A replica with
-// Counts set promises to join no lower epoch, and sends Promise when that is on disk. Any two majorities share a
+// promise ends the exchange and chooses the new epoch, above any number promised before (rule 4). A replica with
+// Counts set promises to join no lower epoch, and sends Promise when that is on disk (rule 6). Any two majorities share a
 // replica, so no epoch is opened twice.
 func (x *exchange) promise() {
 	l := x.ledger
@@ -249,10 +169,7 @@ func (x *exchange) promise() {
 	for _, s := range x.states {
 		number = max(number, s.Promised)
 	}
-	x.number = number + 1
-	if x.prolonged { // The epoch must differ from one that older releases may open: see promiseName.
-		x.number++
-	}
+	x.number = number + x.epochIncrement()
 	if x.lineage == 0 {
 		x.lineage = newLineage(0, x.base.life, sumOf(x.sets[0].ids))
 	}
@@ -273,7 +190,8 @@ func (x *exchange) promise() {
 	}
 }
 
-// tellPromise sends Promise if the disk has a number so great that this replica cannot promise this one again after a restart.
+// tellPromise sends Promise if the disk has a number so great that this replica cannot promise this one again after a
+// restart (rule 6).
 func (x *exchange) tellPromise() {
 	if x.phase == promising && x.owesPromise && x.ledger.disk.promised >= x.number {
 		x.owesPromise = false
@@ -281,8 +199,8 @@ func (x *exchange) tellPromise() {
 	}
 }
 
-// onPromise opens the epoch with the Promise that makes a majority, at the same place in the order for all. It reports
-// whether it has done so.
+// onPromise opens the epoch with the Promise that makes a majority, at the same place in the order for all (rule 7).
+// It reports whether it has done so.
 func (x *exchange) onPromise(from uint32, m promise) bool {
 	if x.phase != promising || m.exchange != x.promiseName() || slices.Contains(x.promised, from) {
 		return false
@@ -306,6 +224,9 @@ func (x *exchange) onPromise(from uint32, m promise) bool {
 func (x *exchange) voters() []voterSet {
 	if len(x.states) == 0 {
 		return x.ledger.log.sets
+	}
+	if x.prolonged && !x.complete {
+		return x.stateSets
 	}
 	return x.sets
 }

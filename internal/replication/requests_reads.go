@@ -76,7 +76,7 @@ func (r *requests) onHere(from uint32, m here) {
 }
 
 // answerReads sends a question for the new reads, and returns the reads that are ready: those whose index is committed.
-// docs/replication.md has the argument.
+// This is rule 14, and docs/replication.md has the argument.
 func (r *requests) answerReads(ready []ReadReady) []ReadReady {
 	rs := &r.reads
 	if r.exchange.phase != open || !r.epoch.adopted {
@@ -91,7 +91,8 @@ func (r *requests) answerReads(ready []ReadReady) []ReadReady {
 		rs.new = nil
 		r.out.send(askMessage, 0, &ask{r.exchange.number, rs.numbers})
 	}
-	// The replies say nothing about what was committed in earlier epochs, or by earlier voters.
+	// The replies say nothing about what was committed in earlier epochs, or by earlier voters. For example, a and b
+	// commit a command and then their replacement by d and e, whose slow disks have neither entry yet.
 	floor := max(r.epoch.opening, voters.index)
 	rs.asked = slices.DeleteFunc(rs.asked, func(q question) bool {
 		index := max(floor, q.majorityIndex(voters.ids))
