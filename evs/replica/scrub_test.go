@@ -1,0 +1,94 @@
+package replica_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"stampede/evs/evstest"
+	"stampede/evs/replica"
+)
+
+// doNumbered gives 300 different commands of about this length.
+func doNumbered(t *testing.T, r *replica.Replica, length int) {
+	t.Helper()
+	for i := range 300 {
+		if _, err := r.Do(t.Context(), fmt.Append(nil, "command ", i, strings.Repeat(".", length))); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// damageFirstLog overwrites the first log file of a directory with what damage makes of it.
+func damageFirstLog(t *testing.T, dir string, damage func([]byte) []byte) {
+	t.Helper()
+	name := filepath.Join(dir, "log-1")
+	data, err := os.ReadFile(name)
+	if err == nil {
+		err = os.WriteFile(name, damage(data), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDamagedEndOfTheLogIsNoticedAfterACleanStop(t *testing.T) {
+	for name, damage := range map[string]func([]byte) []byte{
+		"flipped bit": func(b []byte) []byte { b[len(b)-3] ^= 1; return b },
+		"zeroed page": func(b []byte) []byte { clear(b[len(b)-4096:]); return b },
+		"truncated":   func(b []byte) []byte { return b[:len(b)/2] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				o := alone(t.TempDir())
+				r := openAt(t, c, 1, o)
+				doNumbered(t, r, 1)
+				r.Close()
+				damageFirstLog(t, o.Dir, damage)
+				r, err := replica.Open(t.Context(), c.Handle(1), counters{}, o)
+				if err == nil {
+					r.Close()
+				}
+				if err == nil || !strings.Contains(err.Error(), "log-1 is damaged") {
+					t.Errorf("Open returns %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestRepairedLogPassesTheNextStart(t *testing.T) {
+	for _, finder := range []string{"backup", "new replica"} {
+		t.Run(finder, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				o := alone(t.TempDir())
+				r := openAt(t, c, 1, o)
+				defer r.Close()
+				countA(t, r, "1")
+				doNumbered(t, r, 1000)
+				time.Sleep(time.Second)
+				damageFirstLog(t, o.Dir, func(b []byte) []byte {
+					b[bytes.Index(b, []byte("command 20."))] ^= 1
+					return b
+				})
+				if finder == "new replica" {
+					defer openAt(t, c, 2, replica.Options{}).Close()
+					time.Sleep(5 * time.Second)
+				} else if err := r.Backup(t.Context(), io.Discard); err != nil {
+					t.Fatal(err)
+				}
+				countA(t, r, "2") // The snapshot no longer covers the whole log.
+				r.Close()
+
+				r = openAt(t, c, 1, o)
+				defer r.Close()
+				countA(t, r, "3")
+			})
+		})
+	}
+}
