@@ -50,6 +50,10 @@
 // command and every [Replica.Read] that begins after the answer sees its effect, at any replica. This is called
 // linearizable.
 //
+// One kind of damage to a single disk can break this promise. After a crash, damage at the very end of a log looks like an
+// unfinished write, and is cut off. If that replica then forms a majority with voters that were behind, the last answered
+// commands are lost. After [Replica.Close], such damage is detected.
+//
 // If Do returns an error that is [ErrUnknown], the command was on its way: it takes effect once, or never. After any other error
 // it has had no effect, and will have none.
 //

@@ -16,7 +16,7 @@ import (
 //	1 → all   Voters {1 2 3 4}, Release     1 is first, and adds 4 to the last set in its log
 //	2 → all   Voters {1 2 3 4 5}, Release   2 has received the Release, so its log has the set of 1
 //
-// Claim and Release are no entries. Released versions ignore them, and log the same Voters entries as all others.
+// Claim and Release are no entries. Release 0.2.0 and older ignore them, and log the same Voters entries as all others.
 type changes struct {
 	env      *env
 	ledger   *ledger
@@ -208,7 +208,7 @@ func (c *changes) onTurn(from uint32, m turn) {
 	}
 }
 
-// set sends a set of voters out of turn.
+// set sends a set of voters out of turn (rule 16).
 func (c *changes) set(ids []uint32) error {
 	missing := slices.DeleteFunc(slices.Clone(ids), func(id uint32) bool { return c.epoch.accepted(id) >= c.epoch.opening })
 	if 2*len(missing) >= len(ids) {

@@ -6,7 +6,7 @@ import "encoding/binary"
 //
 //	head | commands | noteMark | kind 1 | time 8 | fields of the kind
 //
-// Released versions stop reading at that length. So they log such a batch correctly, whereas they would give no index to a new kind of entry.
+// Release 0.2.0 and older stop reading at that length. So they log such a batch correctly, whereas they would give no index to a new kind of entry.
 // Stampede 0.3.0 reads notes, and ignores what follows the fields that it knows.
 type note struct {
 	kind noteKind

@@ -228,7 +228,7 @@ func (u *supplier) snapshotInUse(now int64) bool {
 	return false
 }
 
-// snapshotHidesFence reports whether the snapshot may lie between a fence and its Switch. A released replica that received it
+// snapshotHidesFence reports whether the snapshot may lie between a fence and its Switch. A replica of 0.2.0 that received it
 // would trust it, miss the fence, and answer by the old rules.
 func (u *supplier) snapshotHidesFence() bool {
 	s, switched := &u.ledger.log.snapshot, u.ledger.progress.Switched

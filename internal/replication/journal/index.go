@@ -101,8 +101,8 @@ func (x *index) start(last uint64) uint64 {
 	return x.spans[0].first - 1
 }
 
-// summary encodes the spans of a file for the header of the next one. They take the form of entries, because released
-// versions accept entries in a header, and ignore them.
+// summary encodes the spans of a file for the header of the next one. They take the form of entries, because release
+// 0.4.0 and older accept entries in a header, and ignore them.
 func (x *index) summary(file uint64) (summary []replication.Entry) {
 	for _, s := range x.spans {
 		if s.file == file {
