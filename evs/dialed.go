@@ -55,9 +55,10 @@ func Dial(ctx context.Context, address string, o HandleOptions) (*Handle, error)
 	}
 	c := &dialed{daemon: daemon, welcome: daemon.Welcome()}
 	c.id, c.parser = c.welcome.Origin, recordParser{joined: &c.filter, changes: o.GroupChanges}
+	c.changes = o.GroupChanges
 	c.filter.Store(newFilter(o.AllGroups, nil))
 	c.spinner.Warn = newLogger(nil).warn
-	return &Handle{state: &c.state, backend: c}, nil
+	return handleFor(&c.state, c), nil
 }
 
 // dialed is the backend of a handle from Dial.

@@ -14,13 +14,23 @@ func (c *dialed) receive(ctx context.Context, buf []Event, wait bool) (int, erro
 	if len(buf) == 0 {
 		return 0, nil
 	}
+	if c.interrupted.Load() {
+		return 0, errTakenOver{}
+	}
 	n, err := c.daemon.Receive(ctx, wait, func(r *ipcclient.Records) (int, error) { return c.parser.parse(r, buf) })
+	if err == ipcclient.ErrInterrupted {
+		return 0, errTakenOver{}
+	}
 	if n > 0 {
 		c.received.Add(uint64(n))
 		c.batches.Add(1)
 	}
 	return n, err
 }
+
+func (c *dialed) interrupt() { c.daemon.Interrupt() }
+
+func (c *dialed) receivedConfigs() lastConfigs { return c.parser.configs }
 
 func (c *dialed) serve(ctx context.Context, f func([]Event) error) error {
 	if c.serving.Swap(true) {
@@ -35,6 +45,7 @@ type recordParser struct {
 	joined  *atomic.Pointer[filter] // the groups that the handle has joined
 	changes bool                    // HandleOptions.GroupChanges, with which the daemon alone decides what the handle gets
 
+	configs lastConfigs
 	message ipc.Message
 	filter  *filter // value of joined against which the last groups were matched
 	wanted  bool    // whether messages to the last groups go to the program
@@ -88,6 +99,7 @@ func (p *recordParser) event(r *ipcclient.Records, b []byte, e *Event) (ok bool,
 			return false, err
 		}
 		*e = Event{Kind: Kind(kind), Config: change(&c)}
+		p.configs.note(e)
 		return true, nil
 	case ipc.KindReleased:
 		number, err := ipc.ParseReleased(b)

@@ -33,7 +33,7 @@ var (
 	ErrStarted = errors.New("evs: the processor was started before, or is closed")
 	// ErrTooManyHandles: a processor has at most 32,768 open handles.
 	ErrTooManyHandles = errors.New("evs: the processor has too many handles: the limit is 32,768")
-	// ErrServing: the call is not possible while a function runs that Serve calls.
+	// ErrServing: the call is not possible while a function runs that Serve calls, or the handle belongs to a replica.
 	ErrServing = errors.New("evs: the handle is in use by Serve")
 	// ErrUnconfirmed: the processor has left its cluster, but some member may not have
 	// received all of its messages.

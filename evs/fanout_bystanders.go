@@ -2,7 +2,9 @@ package evs
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"stampede/internal/evshook"
 	"stampede/wire"
@@ -23,7 +25,8 @@ func init() {
 	}
 }
 
-// bystanders returns the members of the configuration at which no program has joined the group with a name.
+// bystanders returns the members of the configuration at which no program has joined the group with a name, other than
+// to listen to a service.
 func (f *fanout) bystanders(name string) (ids []uint32) {
 	group, err := ParseGroup(name)
 	f.mu.Lock()
@@ -31,10 +34,31 @@ func (f *fanout) bystanders(name string) (ids []uint32) {
 	if err != nil || f.current == nil {
 		return nil
 	}
-	joined := groupMembers(f.table.Members(wire.Group(group)))
+	joined := f.participants(group)
 	for _, m := range f.current.Members {
-		if !slices.ContainsFunc(joined, func(j GroupMember) bool { return j.Processor.ID == m.ID }) {
+		if !slices.Contains(joined, m.ID) {
 			ids = append(ids, uint32(m.ID))
+		}
+	}
+	return ids
+}
+
+// otherReplicas is handleInternals.OtherReplicas.
+func (f *fanout) otherReplicas(all Group) []ProcessorID {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.DeleteFunc(f.participants(all), func(id ProcessorID) bool { return id == f.self.ID })
+}
+
+// participants returns the processors of a group's members. It leaves out a member of NAME#all that only listens: a
+// replica is also in NAME#ID, with the ID of its processor. The lock is held.
+func (f *fanout) participants(group Group) (ids []ProcessorID) {
+	service, isService := strings.CutSuffix(strings.TrimRight(string(group[:]), "\x00"), "#all")
+	for _, m := range f.table.Members(wire.Group(group)) {
+		own, err := ParseGroup(fmt.Sprintf("%s#%d", service, m.Processor.ID))
+		isReplica := err == nil && slices.Contains(f.table.Members(wire.Group(own)), m)
+		if isReplica || !isService {
+			ids = append(ids, ProcessorID(m.Processor.ID))
 		}
 	}
 	return ids

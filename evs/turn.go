@@ -24,8 +24,8 @@ import (
 //	eventQueue.mu     the queue of one handle
 //	published.mu, controls.mu, mailbox.mu, changedHandles.mu
 //
-// The exception is a function of Serve that calls Join or Leave. It relies on no other goroutine being
-// blocked in these for the same handle.
+// The exception is a function of Serve that calls Join or Leave. It does not wait for a holder of Handle.joining
+// that waits for the loop; see lockJoining.
 
 // turn decides who runs the passes. Waking a thread takes longer than a pass, so a goroutine of the program that
 // is there anyway borrows the loop, and the loop's goroutine does what is left:

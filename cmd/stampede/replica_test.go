@@ -91,6 +91,24 @@ func TestReplicaStatusAndVoters(t *testing.T) {
 	}
 }
 
+func TestListenerIsNoReplica(t *testing.T) {
+	ds := startDaemons(t, 2, daemon.ServerOptions{})
+	count(t, ds[0].openReplica(t, "", 1), "1")
+	all := evs.GroupNamed("kv#all")
+	listener, err := ds[1].processor.Handle(evs.HandleOptions{})
+	testenv.Must(t, err)
+	testenv.Must(t, listener.Join(t.Context(), all, evs.GroupNamed("jobs#all")))
+	rig.Until(t, "the daemon knows both programs", func() bool { return len(ds[1].processor.GroupMembers(all)) == 2 })
+	if names := ds[1].prints(t, "replica", "status"); names != "kv\n" {
+		t.Fatalf("the services are %q", names)
+	}
+	var s serviceStatus
+	ds[1].object(t, &s, "replica", "status", "kv", "--timeout", "5m")
+	if len(s.Replicas) != 1 || len(s.Silent) > 0 {
+		t.Errorf("%+v", s)
+	}
+}
+
 // The service runs, and the daemon that is asked cannot join its cluster, because it has another key.
 func TestReplicaStatusSaysWhyItsDaemonHasNotJoined(t *testing.T) {
 	t.Parallel()

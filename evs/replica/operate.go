@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/replication"
 )
 
@@ -91,9 +92,12 @@ func (r *Replica) reply(to []evs.Group, a *answer) {
 	}
 }
 
-// StatusOf asks the replicas of a service for their status, through any handle of the cluster. It returns when count
+// StatusOf asks the replicas of a service for their status, through a handle at any processor. It returns when count
 // replicas have answered, or when ctx ends: then with the answers that have come, and the error of ctx.
-// The group "NAME#all" has a member for each replica of the service NAME. The handle's other events are lost.
+// A replica of the service NAME is a member of both "NAME#all" and "NAME#ID", with the ID of its processor.
+//
+// StatusOf receives from the handle, whose other events are lost. So it refuses the handle of a replica: open another
+// one, or call Replica.Status. Requests that share a handle run one after the other.
 func StatusOf(ctx context.Context, h *evs.Handle, name string, count int) ([]Status, error) {
 	var all []Status
 	err := ask(ctx, h, replication.GroupOfAll(name), newAnswers(), replication.AskStatus, nil, func(a *answer) bool {
@@ -107,7 +111,7 @@ func StatusOf(ctx context.Context, h *evs.Handle, name string, count int) ([]Sta
 }
 
 // SetVotersOf makes the replica on one processor change the voters of its service: see Replica.SetVoters. It returns the
-// status after that. The handle's other events are lost. Through a daemon, only its operators may do this: for others, the error is
+// status after that. It uses the handle as StatusOf does. Through a daemon, only its operators may do this: for others, the error is
 // evs.ErrDenied.
 func SetVotersOf(ctx context.Context, h *evs.Handle, name string, at evs.ProcessorID, ids ...evs.ProcessorID) (Status, error) {
 	return askVoters(ctx, h, name, at, replication.AskVoters, ids)
@@ -135,32 +139,55 @@ func askVoters(ctx context.Context, h *evs.Handle, name string, at evs.Processor
 	return last.Status, err
 }
 
-// newAnswers returns a group for the answers to one question.
-func newAnswers() evs.Group {
-	return evs.GroupNamed(fmt.Sprintf("replica answer %016x", rand.Uint64()))
+// newAnswers returns a list with a new group for the answers to one question.
+func newAnswers() []evs.Group {
+	return []evs.Group{evs.GroupNamed(fmt.Sprintf("replica answer %016x", rand.Uint64()))}
 }
 
-// ask sends a question to a group, and calls f with the answers, which go to the group back, until it returns true.
-func ask(ctx context.Context, h *evs.Handle, group string, back evs.Group, q replication.Question, arg []byte, f func(*answer) bool) error {
+// ask sends a question to a group, and calls f with the answers in the groups back, until it returns true. The question
+// names the first of these groups.
+func ask(ctx context.Context, h *evs.Handle, group string, back []evs.Group, q replication.Question, arg []byte, f func(*answer) bool) error {
 	to, err := evs.ParseGroup(group)
 	if err != nil {
 		return err
 	}
-	if err := h.Join(ctx, back); err != nil {
+	end, err := friend.Of(h).BeginRequest(ctx)
+	if err != nil {
 		return err
 	}
-	defer h.Leave(context.WithoutCancel(ctx), back)
-	if _, err := h.McastConfirmed(ctx, evs.Unordered, []evs.Group{to}, []byte{0, byte(q)}, back[:], arg); err != nil {
+	defer end()
+	// This also refuses the handle of a replica before the question can have an effect.
+	if err := discardWaiting(ctx, h); err != nil {
+		return err
+	}
+	if err := h.Join(ctx, back...); err != nil {
+		return err
+	}
+	defer h.Leave(context.WithoutCancel(ctx), back...)
+	if _, err := h.McastConfirmed(ctx, evs.Unordered, []evs.Group{to}, []byte{0, byte(q)}, back[0][:], arg); err != nil {
 		return err
 	}
 	for e, err := range h.Events(ctx) {
 		if err != nil {
 			return err
 		}
+		isAnswer := e.Kind == evs.Deliver && len(e.Groups()) == 1 && slices.Contains(back, e.Groups()[0])
 		var a answer
-		if e.Kind == evs.Deliver && json.Unmarshal(e.Payload, &a) == nil && f(&a) {
+		if isAnswer && json.Unmarshal(e.Payload, &a) == nil && f(&a) {
 			return nil
 		}
 	}
 	return nil
+}
+
+// discardWaiting drops the events that wait at a handle. They may include answers to an earlier StopAllOf, which uses
+// the same group each time.
+func discardWaiting(ctx context.Context, h *evs.Handle) error {
+	events := make([]evs.Event, evs.ServeBatch)
+	for ctx.Err() == nil {
+		if n, err := h.TryReceive(events); n == 0 {
+			return err
+		}
+	}
+	return ctx.Err()
 }

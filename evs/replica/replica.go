@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/evshook"
 	"stampede/internal/logqueue"
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
@@ -144,7 +143,8 @@ var (
 	// ErrStopped: StopAll has ended all replicas. The error of Wait wraps it, and ErrClosed.
 	ErrStopped = errors.New("all replicas were stopped, to start a new version")
 	// ErrConflict: the replica has ended because it does not fit the others: it has another state, another history or another list of first
-	// voters, or lacks the version of the service. The text of the error says what to do. Do not start it again before that: it could answer from a wrong state.
+	// voters, lacks the version of the service, or is the second on its processor. The text of the error says what to do.
+	// Do not start it again before that: it could answer from a wrong state.
 	// The error of Wait wraps this one, and ErrClosed.
 	ErrConflict = errors.New("the replica does not fit the others")
 	// ErrTooLarge: the command is longer than a message of the cluster can be.
@@ -170,7 +170,7 @@ type Replica struct {
 	// receives: see spinner. A part knows only those that are listed before it.
 
 	name   string
-	handle *evs.Handle
+	handle *ownedHandle
 	self   uint32
 
 	lifetime
@@ -186,21 +186,33 @@ type Replica struct {
 }
 
 // Open opens a replica of a service on the processor of h. It reads the directory, but does not wait for other replicas: a new
-// service has begun when the first Do has returned. The processor may run already, or start later. The handle belongs to the
-// replica from now on, and is closed if Open fails. A service can have one replica on each processor; a second one ends with an
-// error, see Wait. If ctx ends first, Open stops reading and returns its error; an open replica outlives ctx.
+// service has begun when the first Do has returned. The processor may run already, or start later. If ctx ends first, Open
+// stops reading and returns its error; an open replica outlives ctx.
+//
+// The handle may have any options, and may have been used. It belongs to the replica from now on, and is closed if Open fails, unless
+// it already belongs to another replica. The program can still send through it, but calls that receive fail, also those that
+// already wait, and the payloads of earlier calls become invalid. Messages to its other groups are discarded. So open another
+// handle for these, and for StatusOf. Do not call Open in a function that Serve runs for h.
+//
+// A service can have one replica on each processor. A second one ends before any other hears it: the error of Wait wraps ErrConflict,
+// and names the process of the first. A daemon gives the first one two seconds to end, during which Open waits. Daemons
+// of Stampede 0.11.0 and older lack this check, and a second replica there can make the service lose commands.
 //
 // m is the state before the first command, usually an empty one. It must be the same at all replicas and at every start, because
 // the log is applied to it again. So change data only by commands, also at the beginning. To open a replica again in the same program,
 // close the last one, and give Open the same Machine or a new one. If m is a pointer or a map that a replica has used before, Open first
 // gives it back the state that it had before its first command. A Keeper comes with whatever its database has.
 func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, error) {
-	r := &Replica{name: o.Name, handle: h, self: uint32(h.Self().ID)}
+	owned, err := takeHandle(ctx, h, o.Name)
+	if err != nil {
+		return nil, fmt.Errorf("replica: %w", err)
+	}
+	r := &Replica{name: o.Name, handle: owned, self: uint32(owned.self)}
 	r.began, r.log = time.Now(), cmp.Or(o.Logger, slog.New(logqueue.Default)).With("service", o.Name)
 	r.stopped, r.stop = context.WithCancel(context.Background())
 	origin := originOf(m)
 	r.assemble(m, origin, &o)
-	err := origin.take(r.stopped)
+	err = origin.take(r.stopped)
 	if err == nil {
 		if err = r.open(ctx, m, &o); err != nil {
 			origin.busy.Unlock()
@@ -222,10 +234,10 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	life, d := &r.lifetime, &r.driver
 	r.store = store{dir: o.Dir, service: r.name, self: r.self, suspect: make(chan struct{}, 1)}
 	r.sender = sender{
-		lifetime: life, service: r.name, handle: r.handle, store: &r.store,
+		lifetime: life, service: r.name, handle: r.handle.Handle, store: &r.store,
 		wake: make(chan struct{}, 1), groups: map[uint32][]evs.Group{},
 	}
-	r.vote = vote{lifetime: life, service: r.name, handle: r.handle, wake: make(chan struct{}, 1)}
+	r.vote = vote{lifetime: life, service: r.name, handle: r.handle.Handle, wake: make(chan struct{}, 1)}
 	r.driver = driver{
 		lifetime: life, store: &r.store, sender: &r.sender, vote: &r.vote,
 		toDisk: newDiskQueue(), toMachine: newWorkQueue(), early: make(chan struct{}, 1), noWait: o.NoWait,
@@ -242,7 +254,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	r.machine.integrity.verifier, _ = m.(Verifier)
 	d.callers.init(r.handle.MaxMessageBytes(), !r.store.inMemory(), func() int { return d.core.ForeignCommands() })
 	if o.Spin {
-		r.spinner = newSpinner(d, r.handle, r.events, r.machine.work)
+		r.spinner = newSpinner(d, r.handle.Handle, r.events, r.machine.work)
 		d.callers.waiter = &r.spinner.waiter
 	}
 	r.server.init(o)
@@ -271,9 +283,11 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 	if err := r.machine.setRules(m, o); err != nil {
 		return err
 	}
-	if r.handle.MaxMessageBytes() < 4096 {
-		return fmt.Errorf("Limits.MaxMessageBytes of the processors is %d: at least 4096 are needed", r.handle.MaxMessageBytes())
+	if err := r.handle.checkLimits(); err != nil {
+		return err
 	}
+	stopDiscarding := r.handle.discardEvents()
+	defer stopDiscarding()
 	detach := context.AfterFunc(ctx, r.stop) // which ends the reading of a snapshot
 	defer detach()
 	stored, err := r.store.open(ctx)
@@ -302,16 +316,22 @@ func (r *Replica) open(ctx context.Context, m Machine, o *Options) error {
 		Wall: func() int64 { return time.Now().UnixNano() }, Applied: applied, SpoolBytes: r.machine.spoolBytes(),
 	})
 	core.Stepped(r.machine.sessions.Progress())
-	evshook.ReceiveInParts(r.handle)
-	if err := r.handle.Join(ctx, groupOf(r.name, 0), groupOf(r.name, r.self)); err != nil {
+	err = r.handle.join(ctx, r.stopped)
+	isSecond := errors.Is(err, replication.ErrSecond)
+	if err != nil && !isSecond {
 		older.Close()
 		r.store.Close()
 		return err
 	}
 	if stored.Lineage == 0 && slices.Contains(voters, r.self) {
-		core.SetBystanders(evshook.Bystanders(ctx, r.handle, replication.GroupOfAll(r.name)))
+		core.SetBystanders(r.handle.bystanders(ctx))
 	}
+	stopDiscarding()
 	r.driver.start(core, applied)
+	if isSecond { // Programs expect this error from Wait.
+		r.driver.end(conflict{err})
+	}
+	r.events(r.handle.missedEvents())
 	if resumed { // the start has read neither the snapshot nor the older log
 		notify(r.store.suspect)
 	}
@@ -365,6 +385,7 @@ func (r *Replica) receive() {
 
 // events takes the handle's events. It must not block: the processor does nothing else meanwhile, if it is embedded.
 func (r *Replica) events(events []evs.Event) error {
+	events = r.handle.filter(events)
 	if len(events) == 0 {
 		return nil
 	}

@@ -47,6 +47,7 @@ type client struct {
 	groups    []evs.Group // groups that the client has last listed in a message, for later messages with ipc.FlagSameGroups
 	joined    []evs.Group // groups that the client has joined
 	services  []string    // names of the replicated services of which the client is a replica
+	claimed   []string    // names of the services that the client has claimed at the processor
 	counted   bool        // whether the client has joined a group and was counted toward the programs awaited at startup
 	room      int         // bytes reserved for the client in the processor's announcement of programs and groups; guarded by s.mu
 	stalled   uint64      // value of queue.progress when the client last stopped reading; its messages are not delayed until that value changes

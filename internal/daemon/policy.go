@@ -28,7 +28,7 @@ type Policy struct {
 	QueueBytes     int // limit in bytes of each client's waiting events, unless the client requests another; 0 = 64 MiB
 	MaxQueueBytes  int // highest limit in bytes that a client may request for its waiting events; 0 = 256 MiB
 	// RaiseGuarantees sends UNORDERED and FIFO messages as AGREED, as Corosync did, for
-	// programs that rely on that.
+	// programs that rely on that. Messages between replicas keep their guarantees.
 	RaiseGuarantees bool
 	// UnusedLinks names the links of corosync.conf that the processor cannot use. A reload that adds one fails.
 	UnusedLinks []string

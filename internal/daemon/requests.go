@@ -97,16 +97,20 @@ func (c *client) destination(r *ipc.Request) (evs.Guarantee, []evs.Group) {
 		return evs.Agreed, c.joined
 	}
 	g := evs.Guarantee(r.Guarantee) + evs.Unordered // the protocol counts from 0; 255 becomes 0, which is invalid
+	groups := c.joined
+	if r.Flags&ipc.FlagJoined == 0 {
+		if r.Flags&ipc.FlagSameGroups == 0 {
+			c.groups = appendGroups(c.groups[:0], r.Groups)
+		}
+		groups = c.groups
+	}
 	if 0 < g && g < evs.Agreed && c.s.policy.Load().RaiseGuarantees {
-		g = evs.Agreed
+		// Replicas ask for what they need, and those of Stampede 0.11.0 and older drop a message that has more.
+		if fromReplica := len(c.claimed) > 0 && isForService(groups, r.Body); !fromReplica {
+			g = evs.Agreed
+		}
 	}
-	if r.Flags&ipc.FlagJoined != 0 {
-		return g, c.joined
-	}
-	if r.Flags&ipc.FlagSameGroups == 0 {
-		c.groups = appendGroups(c.groups[:0], r.Groups)
-	}
-	return g, c.groups
+	return g, groups
 }
 
 func (c *client) countSent(messages, bytes int) {
@@ -161,6 +165,9 @@ func (c *client) send(r *ipc.Request) (number uint64, err error) {
 		return 0, evs.ErrNotJoined
 	}
 	if err := cmp.Or(c.mayUse(groups), c.mayTell(groups, r.Body)); err != nil {
+		return 0, err
+	}
+	if err := c.claimByCall(groups, r.Body); err != nil {
 		return 0, err
 	}
 	body, lend := r.Body, r.Flags&ipc.FlagLend != 0
@@ -262,6 +269,8 @@ func (c *client) execute(r *ipc.Request) {
 	case r.Op == ipc.OpMembers:
 		now := c.s.p.Configuration()
 		body = changeRecord(&now).AppendTo(nil)
+	case r.Op == ipc.OpQuery && bytes.HasPrefix(r.Body, []byte(ipc.ClaimQuery)):
+		body, err = c.answerClaim(string(r.Body[len(ipc.ClaimQuery):]))
 	case r.Op == ipc.OpQuery:
 		body, err = c.s.query(string(r.Body))
 	case r.Op == ipc.OpCommand:
@@ -278,12 +287,14 @@ func (c *client) join(groups []evs.Group) error {
 	if err := c.mayUse(groups); err != nil {
 		return err
 	}
-	if all := slices.Concat(c.joined, groups); len(c.s.servicesIn(all)) > 0 && !c.s.policy.Load().mayReplicate(c.peer) {
+	services := c.s.servicesIn(slices.Concat(c.joined, groups))
+	if len(services) > 0 && !c.s.policy.Load().mayReplicate(c.peer) {
 		return fmt.Errorf("%w: uid %d may not run replicas (replica-users, replica-groups)", evs.ErrDenied, c.peer.UID)
 	}
 	if err := c.s.reserveGroups(c, len(c.joined)+len(groups)); err != nil {
 		return err
 	}
+	c.awaitPredecessors(services)
 	err := evs.ErrWouldBlock
 	for err == evs.ErrWouldBlock {
 		c.flushAnswers()

@@ -100,12 +100,21 @@ func (c *Conn) Receive(ctx context.Context, wait bool, parse func(*Records) (int
 			if ctx.Err() != nil {
 				return 0, ctx.Err()
 			}
+			if errors.Is(err, os.ErrDeadlineExceeded) {
+				return 0, ErrInterrupted
+			}
 			in.over()
 			in.ended = c.receiveError(err)
 			return 0, in.ended
 		}
 	}
 }
+
+// ErrInterrupted is the error of a call of Receive that Interrupt has ended. No event is lost.
+var ErrInterrupted = errors.New("evs: the receiving call was interrupted")
+
+// Interrupt ends a call of Receive that is blocked. It has no effect on later calls with another context.
+func (c *Conn) Interrupt() { c.events.SetReadDeadline(past) }
 
 // parse calls f, and notes which bytes of the ring it has used.
 func (in *incoming) parse(f func(*Records) (int, error)) (int, error) {

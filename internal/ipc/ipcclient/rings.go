@@ -2,6 +2,7 @@ package ipcclient
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"os"
@@ -197,6 +198,9 @@ func (in *incoming) readRing(ctx context.Context, wait bool) (more bool, err err
 		}
 		if socketErr == syscall.EAGAIN || socketErr != nil && ctx.Err() != nil {
 			return false, ctx.Err()
+		}
+		if errors.Is(socketErr, os.ErrDeadlineExceeded) { // After Conn.Interrupt, the doorbell is still to come.
+			return false, socketErr
 		}
 		r.asleep.Store(false)
 	}

@@ -1,0 +1,38 @@
+package replication
+
+import "fmt"
+
+// Peers credit each Promise and Durable to a processor, so they must never hear a second replica there. The processor
+// refuses it, with the help of the functions in this file.
+
+// SecondError returns the error for a replica whose processor already has one, in the given process.
+func SecondError(processor uint32, pid int, program string) error {
+	return fmt.Errorf("%w, %d: start only one there, and give two services different names; "+
+		"to replace it, the one in process %d (%q) must end first", ErrSecond, processor, pid, program)
+}
+
+// IsCallOf reports whether a message is a Call of the replica on a processor. In all releases, that is the first
+// message of a replica.
+func IsCallOf(processor uint32, message []byte) bool {
+	m, ok := parseCall(message)
+	return ok && m.exchange.called && m.exchange.replica == processor
+}
+
+func parseCall(message []byte) (m call, ok bool) {
+	r := reader{b: message}
+	if messageKind(r.byte()) != callMessage {
+		return call{}, false
+	}
+	r.fixed() // the lineage
+	m = r.call()
+	return m, !r.bad && len(r.b) == 0
+}
+
+// RefusalOf returns the messages that make the sender of a Call end with ErrSecond, if it gets them from its own
+// processor in the agreed order. They are that Call, and the State of another replica in answer to it.
+func RefusalOf(message []byte) [][]byte {
+	m, _ := parseCall(message)
+	var out outbox
+	answer := out.send(stateMessage, 0, &state{exchange: m.exchange, life: ^m.exchange.life, sets: []voterSet{{}}})
+	return [][]byte{message, answer.Head}
+}
