@@ -25,6 +25,8 @@ type clocks struct {
 	out    *outbox
 	ledger *ledger
 
+	peers map[uint32]*peerClock // by processor
+
 	readings map[uint32]reading // by processor, including this one
 	offset   int64              // greatest difference of this replica's reading and its monotonic clock so far
 	jump     int64              // how far the wall clock is ahead of the reading that this replica reports
@@ -41,11 +43,31 @@ type reading struct {
 	lineage  uint64 // a new replica may get a Hello before it knows the lineage of its service
 }
 
-func (c *clocks) onHello(from uint32, lineage uint64, wall int64) {
-	c.readings[from] = reading{wall, c.env.now, lineage}
+// onHello takes the reading in a Hello. Unless that was timely, the caller must send an Ask, and call noteAsk.
+func (c *clocks) onHello(from uint32, lineage uint64, wall int64) (timely bool) {
+	now := c.env.now
+	if c.peers[from] == nil {
+		c.peers[from] = &peerClock{offset: wall - now}
+	}
+	present, timely := c.peers[from].onHello(now, c.env.Wall()-c.jump, wall)
+	if present != 0 {
+		c.readings[from] = reading{present, now, lineage}
+	}
+	return timely
 }
 
-func (c *clocks) forgetAbsent() { maps.DeleteFunc(c.readings, absent[reading](c.env)) }
+func (c *clocks) noteAsk(to uint32, number uint64) { c.peers[to].noteAsk(c.env.now, number) }
+
+func (c *clocks) onReply(from uint32, number uint64) {
+	if p := c.peers[from]; p != nil {
+		p.onReply(c.env.now, number)
+	}
+}
+
+func (c *clocks) forgetAbsent() {
+	maps.DeleteFunc(c.readings, absent[reading](c.env))
+	maps.DeleteFunc(c.peers, absent[*peerClock](c.env))
+}
 
 // read returns the wall clock for a Hello. If the clock has jumped ahead, it continues the earlier reading for
 // Config.JumpDelay, because a wrong jump of a majority could not be undone. A jump counts at once if it lands on the

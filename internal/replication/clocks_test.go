@@ -9,6 +9,9 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
+// Stamp returns the time that a batch would get now, or 0.
+func (c *Core) Stamp() int64 { return c.clocks.stamp() }
+
 // clockWorld simulates only the clocks of three voters, so that days pass in seconds. Hellos take up to 50 ms, and so
 // do commands, of which each step has one at a random voter.
 type clockWorld struct {

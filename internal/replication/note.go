@@ -57,6 +57,11 @@ func (n *note) append(b []byte) []byte {
 	return b
 }
 
+// putNoteTime sets the time of the note at the beginning of b.
+func putNoteTime(b []byte, time int64) {
+	binary.LittleEndian.PutUint64(b[len(noteMark)+1:], uint64(time))
+}
+
 // readNote returns the note at the beginning of b, or the zero note if there is no valid one.
 func readNote(b []byte) (n note) {
 	r := reader{b: b}

@@ -53,7 +53,10 @@ type proposal struct {
 func (o *offers) onHello(from uint32, lineage uint64, m hello) {
 	if last := o.hellos[from]; o.env.Versions.Max > 0 && (m.epoch >= last.epoch || lineage != last.lineage) {
 		o.hellos[from] = offer{m.Versions, m.epoch, lineage}
-		o.clocks.onHello(from, lineage, m.wall)
+		timely := o.clocks.onHello(from, lineage, m.wall)
+		if !timely && o.exchange.phase == open {
+			o.clocks.noteAsk(from, o.requests.sendAsk(from))
+		}
 	}
 }
 
@@ -125,7 +128,7 @@ func (o *offers) holds() bool {
 // holdReason explains holds.
 func (o *offers) holdReason() string {
 	if o.ledger.progress.Version >= o.env.Versions.Min {
-		return "a majority of the voters has not reported its clocks in the last second"
+		return "a majority of the voters has not reported its clocks in the last second, or the reports arrive late"
 	}
 	text := fmt.Sprintf("the service is at version %d, and this program needs version %d",
 		o.ledger.progress.Version, o.env.Versions.Min)

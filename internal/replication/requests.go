@@ -4,6 +4,9 @@ package replication
 //
 // It sends the batches again in each new epoch until they are known to be committed, because replicas ignore commands
 // that arrive in a transitional configuration. Sessions applies each batch once.
+//
+// From version 1 on, no batch is sent without a timestamp: its commands would get the time of the last entry, however
+// old that is. Core.Ready cannot ensure this, because the readings of the clocks may expire before the batch comes.
 type requests struct {
 	env      *env
 	out      *outbox
@@ -19,13 +22,15 @@ type requests struct {
 	dropped []uint64 // serial numbers of the abandoned batches that were dropped since the last Core.Take
 	reads   reads
 
-	orderedBytes int64 // size of all batches that have got an index, as the log counts it
+	released     uint64 // serial number of the last batch that may be sent; later ones wait for a timestamp
+	orderedBytes int64  // size of all batches that have got an index, as the log counts it
 }
 
 type submitted struct {
 	kind      EntryKind
 	body      Batch // encoded batch of commands; nil once the batch is committed or dropped
 	abandoned bool  // whether nobody waits for the batch's results, so that the batch is not resent in a later epoch
+	unstamped int   // offset in body of a note that was written without the time that it needs; otherwise 0
 }
 
 // submit submits b, which may be empty, with a note.
@@ -33,8 +38,14 @@ func (r *requests) submit(kind EntryKind, client, number uint64, b Batch, n note
 	if len(b) == 0 {
 		b = append(b, make([]byte, BatchOverhead)...)
 	}
-	if n.kind != timeNote || r.ledger.progress.Version > 0 {
+	if r.env.Versions.Max > 0 { // Even at version 0, the log may have a Switch that the machine has yet to apply.
 		n.time = r.clocks.stamp()
+	}
+	unstamped := 0
+	if n.time == 0 && r.ledger.progress.Version > 0 {
+		unstamped = len(b)
+	}
+	if n.kind != timeNote || n.time != 0 || unstamped != 0 {
 		b = n.append(b)
 	}
 	if !r.waits() {
@@ -42,11 +53,30 @@ func (r *requests) submit(kind EntryKind, client, number uint64, b Batch, n note
 	}
 	h := batchHead{r.env.Self, r.env.Life, r.first + uint64(len(r.batches)), r.first, client, number}
 	h.put(b)
-	r.batches = append(r.batches, submitted{kind: kind, body: b})
-	if r.exchange.phase == open {
-		r.send(kind, b)
-	}
+	r.batches = append(r.batches, submitted{kind: kind, body: b, unstamped: unstamped})
+	r.release()
 	return h.serial
+}
+
+// release sends the new batches in order, until one needs a timestamp that the clocks cannot give yet.
+func (r *requests) release() {
+	for serial := max(r.released+1, r.first); serial < r.first+uint64(len(r.batches)); serial++ {
+		s := &r.batches[serial-r.first]
+		if s.body == nil {
+			continue
+		}
+		if s.unstamped != 0 {
+			time := r.clocks.stamp()
+			if time == 0 {
+				return
+			}
+			putNoteTime(s.body[s.unstamped:], time)
+		}
+		r.released = serial
+		if r.exchange.phase == open {
+			r.send(s.kind, s.body)
+		}
+	}
 }
 
 // submitOnce submits a batch without commands that is not resent in a later epoch.
@@ -64,7 +94,7 @@ func (r *requests) abandon(serial uint64) {
 	}
 }
 
-// submitAll sends all batches in a new epoch, and drops those that were abandoned.
+// submitAll sends all released batches in a new epoch, and drops those that were abandoned.
 func (r *requests) submitAll() {
 	for i := range r.batches {
 		switch s := &r.batches[i]; {
@@ -72,7 +102,7 @@ func (r *requests) submitAll() {
 		case s.abandoned:
 			s.body = nil
 			r.dropped = append(r.dropped, r.first+uint64(i))
-		default:
+		case r.first+uint64(i) <= r.released:
 			r.send(s.kind, s.body)
 		}
 	}

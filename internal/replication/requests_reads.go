@@ -67,7 +67,17 @@ func (r *requests) endEpoch() {
 	r.reads.asked = nil
 }
 
+// sendAsk sends an Ask to one replica, or to all if to is 0, and returns its number. An epoch must be open.
+func (r *requests) sendAsk(to uint32) (number uint64) {
+	r.reads.numbers++
+	r.out.send(askMessage, to, &ask{r.exchange.number, r.reads.numbers})
+	return r.reads.numbers
+}
+
 func (r *requests) onHere(from uint32, m here) {
+	if r.exchange.isOpen(m.epoch) {
+		r.clocks.onReply(from, m.number)
+	}
 	for i := range r.reads.asked {
 		if q := &r.reads.asked[i]; r.exchange.isOpen(m.epoch) && q.number <= m.number && q.replyOf(from) == noReply {
 			q.replies = append(q.replies, reply{from, m.index})
@@ -84,12 +94,10 @@ func (r *requests) answerReads(ready []ReadReady) []ReadReady {
 	}
 	voters := r.ledger.log.sets[0]
 	if len(rs.new) > 0 && len(rs.asked) < questions {
-		rs.numbers++
-		q := question{number: rs.numbers, replies: make([]reply, 0, len(voters.ids)), ids: rs.new}
+		q := question{number: r.sendAsk(0), replies: make([]reply, 0, len(voters.ids)), ids: rs.new}
 		q.replies = append(q.replies, reply{r.env.Self, r.epoch.onDisk()})
 		rs.asked = append(rs.asked, q)
 		rs.new = nil
-		r.out.send(askMessage, 0, &ask{r.exchange.number, rs.numbers})
 	}
 	// The replies say nothing about what was committed in earlier epochs, or by earlier voters. For example, a and b
 	// commit a command and then their replacement by d and e, whose slow disks have neither entry yet.
