@@ -164,7 +164,8 @@ func ask(ctx context.Context, h *evs.Handle, group string, back []evs.Group, q r
 		return err
 	}
 	defer h.Leave(context.WithoutCancel(ctx), back...)
-	if _, err := h.McastConfirmed(ctx, evs.Unordered, []evs.Group{to}, []byte{0, byte(q)}, back[0][:], arg); err != nil {
+	// An UNORDERED question could overtake the join, and a handle with GroupChanges would then miss the answers.
+	if _, err := h.McastConfirmed(ctx, evs.FIFO, []evs.Group{to}, []byte{0, byte(q)}, back[0][:], arg); err != nil {
 		return err
 	}
 	for e, err := range h.Events(ctx) {
