@@ -28,7 +28,7 @@ func (r *Replica) Do(ctx context.Context, command []byte) ([]byte, error) {
 	return r.driver.call(ctx, call{kind: do, command: command})
 }
 
-// ClientID names a client of DoAs.
+// ClientID names a client of DoAs. It is unique only within one history of the service: see [Replica.DoAs].
 type ClientID uint64
 
 // NewClient returns a client for DoAs. The service knows it at all replicas, and remembers the 10,000 clients that were
@@ -47,6 +47,14 @@ func (r *Replica) NewClient(ctx context.Context) (ClientID, error) {
 // The client gives one command at a time. It numbers them in ascending order, from 1, and repeats a command under the same
 // number. For a number below the last one the error is ErrOldNumber, and for a client that the service no longer
 // remembers it is ErrForgotten.
+//
+// IDs repeat in a new history of the service, which begins with a restore, an override, or a restart of all replicas
+// of a service in memory. A call with an old ID could then get another client's result, or hide that client's command.
+// So if an ID can outlive the Replica that has returned it, do as the example does:
+//
+//  1. After NewClient, store Status.History with the ID.
+//  2. Before DoAs, compare that with Status.History of the same Replica. If this is still empty, call Read first.
+//  3. If they differ, do not use the ID. As after ErrForgotten, the outcome of its last command is unknown.
 func (r *Replica) DoAs(ctx context.Context, c ClientID, number uint64, command []byte) ([]byte, error) {
 	switch {
 	case c == 0: // to the protocol, 0 is no client, and it would not look for repeated commands
@@ -97,6 +105,8 @@ func (m *machine) read(f func()) error {
 	m.state.RLock()
 	defer m.state.RUnlock()
 	switch {
+	case m.stopped.Err() != nil: // The next replica may have restored an older state.
+		return m.driver.err()
 	case m.tx.lost != nil:
 		return m.tx.lost
 	case m.integrity.hidden.Load() || m.integrity.err() != nil:
@@ -108,6 +118,9 @@ func (m *machine) read(f func()) error {
 
 // Peek calls f at once, with the state that this replica has. Others may have answered later commands already, and after a
 // partition the state may be old. f must not change the state or use the Replica.
+//
+// Peek also works after the replica has ended. The state may then be older than at the last call, if a database has
+// rolled back, or if the Machine was given to Open again.
 func (r *Replica) Peek(f func()) {
 	r.machine.state.RLock()
 	defer r.machine.state.RUnlock()

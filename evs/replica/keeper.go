@@ -74,8 +74,8 @@ type transaction struct {
 	ticked          atomic.Bool   // whether the tick of a second has come since the last Commit
 	restored        bool          // whether the state is that of a new snapshot, and has no checkpoint yet
 
-	// lost is the error for reads after a failed Commit or Restore, which may have undone commands that were answered.
-	// machine.state guards it.
+	// lost is the error for reads after a panic, or a failed Commit or Restore, which may have undone commands that were
+	// answered. machine.state guards it.
 	lost error
 
 	foreign  error // why the database is unusable, if the directory has no snapshot to replace it

@@ -15,11 +15,13 @@ func (m *machine) resume(stored *replication.Stored) (resumed bool, err error) {
 		return false, m.store.explain(err)
 	}
 	if m.tx.keeper != nil {
-		if err := m.origin.views.wait(m.stopped); err != nil {
+		if err := m.origin.lockWithoutViews(m.stopped); err != nil {
 			return false, err
 		}
 		_, last, _ := stored.End()
-		switch why := m.loadCheckpoint(stored, token); {
+		why := m.loadCheckpoint(stored, token)
+		m.state.Unlock()
+		switch {
 		case why == nil:
 			m.log.Info("the replica continues from its database", "entry", m.sessions.Info().Index)
 			return true, nil
@@ -51,7 +53,7 @@ var (
 		"move the database away and keep it, or begin a service with its data by replica.NewBackup")}
 )
 
-// loadCheckpoint continues from the Keeper's checkpoint, or returns why that is not safe.
+// loadCheckpoint continues from the Keeper's checkpoint, or returns why that is not safe. The caller holds m.state.
 func (m *machine) loadCheckpoint(stored *replication.Stored, token uint64) (err error) {
 	defer guardMachine().end(&err)
 	b, err := m.tx.keeper.Recover()

@@ -20,6 +20,7 @@ type origin struct {
 	copied bool            // whether the Machine has no address to recognize it by, as when passed by value; its initial state is then not kept
 	user   context.Context // context of the last replica that was given the Machine; ends with that replica
 	busy   sync.Mutex      // held while a replica may call the Machine
+	lock   stateLock
 	views  views
 
 	known bool
@@ -114,10 +115,28 @@ func (o *origin) Write(b []byte) (int, error) {
 	return o.state.Write(b)
 }
 
+// lockWithoutViews locks the state at a time when no view is open, so that it can be replaced. It fails if ctx ends first.
+func (o *origin) lockWithoutViews(ctx context.Context) error {
+	for {
+		o.lock.state.Lock()
+		if !o.views.any() {
+			return nil
+		}
+		o.lock.state.Unlock() // Peek goes on meanwhile, and a query that was under way may open another view.
+		if err := o.views.wait(ctx); err != nil {
+			return err
+		}
+	}
+}
+
 // restore gives a Machine that was used before the state that it had at first.
 func (o *origin) restore(ctx context.Context, m Machine) (err error) {
-	if err := o.views.wait(ctx); err != nil || !o.known {
+	if err := o.lockWithoutViews(ctx); err != nil {
 		return err
+	}
+	defer o.lock.state.Unlock()
+	if !o.known {
+		return nil
 	}
 	if o.err != nil {
 		return fmt.Errorf("a replica has used this Machine before, and the state that it had at first is not known: %w; give Open a new Machine", o.err)

@@ -202,6 +202,7 @@ type Replica struct {
 // the log is applied to it again. So change data only by commands, also at the beginning. To open a replica again in the same program,
 // close the last one, and give Open the same Machine or a new one. If m is a pointer or a map that a replica has used before, Open first
 // gives it back the state that it had before its first command. A Keeper comes with whatever its database has.
+// Open also waits for the read functions of the last replica. If m is neither a pointer nor a map, the program must do that.
 func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, error) {
 	owned, err := takeHandle(ctx, h, o.Name)
 	if err != nil {
@@ -247,7 +248,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 		compacted: make(chan struct{}, 1), injected: make(chan func() error),
 	}
 	r.machine = machine{
-		lifetime: life, driver: d, store: &r.store, disk: &r.disk, queue: d.toMachine,
+		lifetime: life, stateLock: &origin.lock, driver: d, store: &r.store, disk: &r.disk, queue: d.toMachine,
 		m: m, origin: origin, self: r.self, life: rand.Uint64(), logBytes: cmp.Or(o.LogBytes, logBytes),
 	}
 	r.machine.tx.keeper, _ = m.(Keeper)
