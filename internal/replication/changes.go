@@ -94,7 +94,7 @@ func (c *changes) deadline() int64 {
 	return never
 }
 
-// advance does the next step of the first change.
+// advance does the next step of the first change (rule 16).
 func (c *changes) advance() {
 	t := &c.turns
 	if len(c.list) == 0 && !t.claimed || c.exchange.phase != open || !c.epoch.follows {

@@ -2,7 +2,8 @@ package replication
 
 import "slices"
 
-// supplier answers the other replicas' Asks and Wants.
+// supplier answers the requests of other replicas. An Ask comes from a replica that reads, and gets the last index on this
+// replica's disk (rule 14). A Want comes from one that is behind, and gets entries or a snapshot (rule 9).
 type supplier struct {
 	env      *env
 	out      *outbox
@@ -17,8 +18,8 @@ type supplier struct {
 
 // demand is what a peer waits for. Its epoch may not be open here yet, because it overtakes ordered messages.
 type demand struct {
-	ask    ask   // its epoch is 0 if there is none
-	want   want  // its epoch is 0 if there is none
+	ask    ask   // the unanswered Ask; its epoch is 0 if there is none
+	want   want  // the unanswered Want; its epoch is 0 if there is none
 	wanted int64 // time at which want arrived
 	asked  int64 // time at which the peer last got the snapshot or the log after it; 0 = not in this configuration
 
