@@ -17,6 +17,8 @@ type local struct {
 	config Config
 	events
 	queue    *core.Queue
+	room     core.Room
+	claims   core.Claimant
 	pool     *batch.Pool
 	sent     uint64           // sequence number of the last message that Send has accepted
 	returned []batch.Datagram // sent datagrams that are no longer needed; freed one Step later, as the last output may use their memory
@@ -48,6 +50,7 @@ func newLocal(c Config) (*local, error) {
 		return nil, err
 	}
 	l.queue, err = c.newQueue()
+	l.room = core.NewRoom(l.queue, core.DefaultSendQueue, c.MaxMessageBytes)
 	l.config.Key = nil // it is the caller's memory
 	return l, err
 }
@@ -64,10 +67,18 @@ func (l *local) send(g Guarantee, message []byte) (uint64, error) {
 		return 0, fmt.Errorf("%w: it has %d bytes, and the limit is %d; raise that at all processors",
 			ErrTooLarge, len(message), l.config.MaxMessageBytes)
 	}
+	if !l.room.Fits(len(message)) {
+		granted := l.room.Claim(l.now(), &l.claims, len(message))
+		if !granted {
+			return 0, ErrQueueFull
+		}
+	}
 	number, err := l.queue.Append(&batch.Message{Guarantee: g, Origin: 1, Keys: group}, [][]byte{message})
 	if err != nil {
 		return 0, ErrQueueFull // the other errors were excluded above
 	}
+	l.room.EndClaim(&l.claims, len(message))
+	l.room.NoteQueued(number, len(message))
 	l.sent, l.wake = number, l.queue.NoteAppended() || l.wake
 	return number, nil
 }
@@ -109,6 +120,7 @@ func (l *local) step(now time.Duration) *batch.SendBatch {
 	l.beginLeaving(l.advance(now))
 	l.reported = l.released
 	out, begun := l.core.Step(l.now(), core.Input{Queue: l.queue, ReleasedDeliveries: l.released})
+	l.room.Update(l.now())
 	l.returned = append(l.returned[:0], l.core.Returned()...)
 	l.wake = l.queue.HoldsBack() && len(l.returned) > 0
 	if begun {

@@ -33,7 +33,7 @@ type Processor struct{ local *local }
 // New returns a processor, which begins to look for the others with its first Step. The error names
 // each field of c that is wrong.
 //
-// With the defaults, a processor reserves about 50 MB, of which it touches what it needs. That grows
+// With the defaults, a processor reserves about 60 MB, of which it touches what it needs. That grows
 // with Config.MaxMessageBytes, Config.Expect and the number of members.
 func New(c Config) (*Processor, error) {
 	c = c.withDefaults()
@@ -54,8 +54,8 @@ func (p *Processor) Self() Member { return p.local.core.Self() }
 // from 1. The message may be empty, or longer than a datagram. Later Steps send it, in the present
 // configuration or, if there is none yet or it ends, in the next one.
 //
-// The queue holds 512 KiB, or one longer message. If it is full, Send returns ErrQueueFull: try again
-// after the next Step. After Leave, Send returns ErrLeft.
+// The queue is full with 512 KiB, and until then takes a message of any length. If it is full, Send returns
+// ErrQueueFull: try again after the next Step. After Leave, Send returns ErrLeft.
 func (p *Processor) Send(g Guarantee, message []byte) (number uint64, err error) {
 	return p.local.send(g, message)
 }
