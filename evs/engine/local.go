@@ -172,7 +172,7 @@ func (l *local) leaveDue() bool {
 }
 
 // beginLeaving lets the protocol leave when the processor has delivered its own messages. The
-// protocol waits only for other members, so a processor that is alone would lose them.
+// protocol waits neither for a first configuration, nor until the program has taken its events.
 func (l *local) beginLeaving(now int64) {
 	if !l.leaving || l.leavePassed {
 		return
@@ -190,7 +190,7 @@ func (l *local) endLeaving() {
 		return
 	}
 	l.err = ErrLeft
-	if s := l.core.Session(); l.queue.Backlog() > 0 || s != nil && len(s.Members()) > 1 && !s.MessagesStable() {
+	if !l.core.Confirmed(l.sent) {
 		l.err = ErrUnconfirmed
 	}
 }

@@ -18,9 +18,10 @@ var (
 // Reasons for which a processor ends; see [Processor.Err]. Test for them with errors.Is.
 var (
 	// ErrLeft is the usual end after Leave: all members of the last configuration have the
-	// processor's messages.
+	// processor's messages. Members that were lost before the call of Leave may lack them.
 	ErrLeft = errors.New("engine: the processor leaves or has left the cluster")
-	// ErrUnconfirmed is the end after Leave if some member may lack messages.
+	// ErrUnconfirmed is the end after Leave if some member may lack messages: it has not confirmed
+	// them in time, or half of the members or more were lost after the call, before all had confirmed them.
 	ErrUnconfirmed = errors.New("engine: the processor has left, but not all members have confirmed its messages")
 	// ErrDuplicateID ends a new processor whose ID another one has been using for 10 seconds.
 	ErrDuplicateID = errors.New("engine: another processor has the same Config.ID")
@@ -121,7 +122,10 @@ func (p *Processor) Deadline() time.Duration { return p.local.deadline() }
 // most about two seconds. The processor sends and delivers the messages that Send has accepted, and
 // waits until all members have them. It does not wait for their messages, and gets no event for its
 // own end. The others go on at once, without Config.FailureTimeout.
-func (p *Processor) Leave() { p.local.leaving = true }
+func (p *Processor) Leave() {
+	p.local.leaving = true
+	p.local.core.IntendToLeave()
+}
 
 // Err returns nil while the processor runs, and then why it has ended: ErrLeft, ErrUnconfirmed or
 // ErrDuplicateID. Only a Step ends it. The datagrams of that Step must still be sent, and Events may

@@ -21,6 +21,11 @@ type leaving struct {
 	finalAckIssued bool  // whether the departing processor has issued its final acknowledgement, after all messages became stable
 	announced      int   // number of times that this processor has sent Leave, which announces its departure
 	done           bool
+
+	intended  bool   // whether the program has asked to leave; see IntendToLeave
+	lost      int    // number of members that have failed or were partitioned away since then
+	cutOff    bool   // whether those have been at least as many as the members that remained
+	confirmed uint64 // number of the last message that counts as confirmed in a configuration that has ended
 }
 
 const (
@@ -35,8 +40,42 @@ const (
 
 // Leave begins to leave the cluster. Left reports when it is done.
 func (l *leaving) Leave(now int64) {
+	l.IntendToLeave()
 	if !l.requested {
 		l.requested, l.requestedAt, l.next = true, now, now
+	}
+}
+
+// IntendToLeave is for a driver that calls Leave later than its program asks for it. From now on, lost members count
+// for Confirmed.
+func (l *leaving) IntendToLeave() { l.intended = true }
+
+// Confirmed reports whether the messages of a processor that leaves, up to a number, have reached the cluster: all
+// members that have remained hold them, and were more than those lost since the program asked to leave.
+func (l *leaving) Confirmed(message uint64) bool {
+	s := l.current.session
+	return message <= l.confirmed || !l.cutOff && s != nil && message <= s.LastStable()
+}
+
+// noteSurvivors notes which members go on together into the next configuration. Recovery has given them all that this
+// processor has sent. Members that have left in good order count neither as lost nor as remaining.
+func (l *leaving) noteSurvivors(survivors []wire.ProcessorID) {
+	s := l.current.session
+	if s == nil || l.cutOff {
+		return
+	}
+	for _, mb := range s.Members() {
+		p := l.neighbours.find(mb.ID)
+		hasLeft := l.current.isMember(p) && p.leaving && !p.crashed
+		if l.intended && !hasLeft && !listed(survivors, mb.ID) {
+			l.lost++
+		}
+	}
+	l.cutOff = l.lost >= len(survivors)
+	if l.cutOff {
+		l.confirmed = max(l.confirmed, s.LastStable())
+	} else {
+		l.confirmed = max(l.confirmed, s.LastSent())
 	}
 }
 
@@ -69,7 +108,7 @@ func (l *leaving) step(now int64, q Source, out *batch.SendBatch) (gone bool) {
 // they need nothing more, or after leaveLimit.
 func (l *leaving) finish(now int64, q Source) bool {
 	s := l.current.session
-	if now-l.requestedAt > leaveLimit || s == nil || len(s.Members()) == 1 && l.phase == operating {
+	if now-l.requestedAt > leaveLimit || s == nil {
 		return true
 	}
 	if l.phase != operating {
@@ -77,6 +116,10 @@ func (l *leaving) finish(now int64, q Source) bool {
 	}
 	if _, backlog := q.Take(nil); backlog > 0 || l.application.isBehind() {
 		return false
+	}
+	if len(s.Members()) == 1 {
+		_, deliveryWaits := s.SendersWait() // The queue is empty, so only a delivery can wait, for memory.
+		return !deliveryWaits
 	}
 	if !l.handedOver && s.Sequencer() == l.cfg.Self.ID {
 		l.handedOver = s.HandOff(l.current.successor(l.cfg.Self.ID))

@@ -21,6 +21,7 @@ func (m *Machine) install(now int64) {
 	begun.MemberAddresses = slices.Concat(c.Addresses[:c.Self], c.Addresses[c.Self+1:])
 	m.hearing.noteConfiguration(len(members))
 	returns := m.returnsToCluster(now)
+	m.leaving.noteSurvivors(a.survivors)
 	m.formation.updatePeers(now)
 	m.neighbours.compareSettings(a.selfReports)
 	last := m.current.session
