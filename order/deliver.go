@@ -79,11 +79,13 @@ type delivery struct {
 	*progress
 	streams   []stream
 	positions *positionLog
+	sender    *sender
 	audit     *audit
 	mem       *Memory
 	counters  *Counters
 
 	unorderedPaused bool           // whether UNORDERED messages must wait for their sender's earlier messages for now; see PauseUnordered
+	barrier         uint64         // number of the own message up to which all messages wait for the agreed order; 0 = none
 	buffers         messageBuffers // allocator of reassembly buffers, which tracks those that deliveries still use
 	ready           []Delivery     // deliveries that Deliver has not returned yet
 	previous        []Delivery     // slice that Deliver returned last, kept to reuse its memory
@@ -122,6 +124,9 @@ func (d deliverable) allows(g wire.Guarantee) bool {
 // deliver is Session.Deliver.
 func (dv *delivery) deliver() []Delivery {
 	dv.buffers.exhausted = false
+	if dv.phase == running && dv.barrier != 0 {
+		dv.deliverToBarrier()
+	}
 	if dv.phase == running || dv.phase == endingRegular {
 		dv.deliverFIFO()
 		if dv.deliverOrdered() {
@@ -164,6 +169,9 @@ func (dv *delivery) emitFrames(st *stream, sl *slot, frames []byte, number uint6
 
 // deliverFIFO moves each cursor as far as it can go without the agreed order.
 func (dv *delivery) deliverFIFO() {
+	if dv.barrier != 0 {
+		return
+	}
 	for i := range dv.streams {
 		st := &dv.streams[i]
 		for st.cursor.seq <= st.prefix && dv.deliverAtCursor(st, deliverable{}) {

@@ -103,7 +103,7 @@ func (s *Session) numberEarlyStamps(now int64, q Source) {
 	// Messages may use the first quarter of the control memory only. A slow application keeps them for long,
 	// and stamps must still find room.
 	if free, total := sn.control.Chunks(); 4*free > 3*total && s.credit() > 0 && !s.fills() && sn.freeSlots() > 1 {
-		taken, _ = q.Take(s.early.taken[:])
+		taken, _ = s.take(q, s.early.taken[:])
 	}
 	d := s.early.taken[0]
 	s.early.taken[0] = batch.Datagram{}

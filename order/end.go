@@ -108,6 +108,9 @@ func (en *ending) deliverRegular() (out []Delivery, done bool) {
 	en.delivery.buffers.exhausted = false
 	en.delivery.buffers.reclaim(en.deliveriesReleased)
 	if en.phase == endingRegular {
+		if en.delivery.barrier != 0 {
+			en.delivery.deliverToBarrier()
+		}
 		en.delivery.deliverFIFO() // first: retryUnordered gives up messages of which a cursor has passed some fragments
 		for i := range en.streams {
 			if !en.delivery.buffers.exhausted {

@@ -76,6 +76,9 @@ func (dv *delivery) deliverUnordered(st *stream, sl *slot) {
 	if !sl.carries(wire.Unordered) || dv.phase == frozen || dv.unorderedPaused {
 		return
 	}
+	if dv.barrier != 0 { // deliverToBarrier tries again.
+		return
+	}
 	if sl.has(wire.FrameMessage) && !sl.early.messages && dv.canDeliverMessages(st, sl) {
 		sl.early.messages = true
 		dv.deliverMessages(st, sl)

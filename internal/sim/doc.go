@@ -53,7 +53,8 @@
 //	                            each sends N messages a second until converge, or floods unless it is alone
 //
 //	program ID HANDLE joins K|leaves K|ends
-//	                            a program of ID joins or leaves the groups of set K, or ends
+//	                            a program of ID joins or leaves the groups of set K, or ends. The
+//	                            join of an odd HANDLE is a barrier; see order/barrier.go
 //
 //	service IDS [stray ID]      each processor runs a replica of a service, which these found: see
 //	                            docs/replication.md. It must be before the first start. When the stray

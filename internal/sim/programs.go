@@ -23,6 +23,8 @@ import (
 //	program 1 7 joins 3     handle 7 of processor 1 joins the groups in groupSets[3]
 //	program 1 7 leaves 3
 //	program 1 7 ends
+//
+// Odd handles join as with evs.HandleOptions.GroupChanges: meanwhile, their processor delivers in the agreed order.
 type program struct {
 	ID     wire.ProcessorID
 	Handle int `range:"1..1000"`
@@ -43,6 +45,7 @@ func (a *programAct) parse(p *parser) {
 
 func (c program) run(w *world) {
 	a := &groups.Announcement{Op: c.Does.op, Handle: uint16(c.Handle), PID: uint32(c.Handle)}
+	a.Barrier = a.Op == groups.Join && c.Handle%2 == 1
 	if a.Op != groups.End {
 		a.Groups = groupSets[c.Does.set].keys
 	}

@@ -12,8 +12,16 @@ const ControlGroups = 2
 // announcements holds the group joins and leaves of local programs, which a processor reports to the other members.
 type announcements struct {
 	own          groups.Own
-	profileTaken bool     // whether a snapshot of the local group memberships was taken, so that later changes need messages
-	waiting      [][]byte // encoded announcements of group joins and leaves that wait for room in the send queue
+	profileTaken bool      // whether a snapshot of the local group memberships was taken, so that later changes need messages
+	waiting      []encoded // announcements of group joins and leaves that wait for room in the send queue
+	barriers     []uint64  // message numbers of the announcements in the send queue that are barriers, ascending
+	tookBarrier  bool
+}
+
+// encoded is an announcement as a control message.
+type encoded struct {
+	message []byte
+	barrier bool
 }
 
 // Announce tells all members of the configuration what a program does, with a control message for
@@ -39,26 +47,26 @@ func (q *Queue) Announce(a *groups.Announcement) (sent bool, err error) {
 	for rest := a.Groups; ; {
 		n := min(len(rest), groups.MaxGroups)
 		part.Groups, rest = rest[:n], rest[n:]
-		q.announce(part.AppendTo([]byte{ControlGroups}))
+		q.announce(encoded{message: part.AppendTo([]byte{ControlGroups}), barrier: a.Barrier})
 		if len(rest) == 0 {
 			return q.profileTaken, nil
 		}
 	}
 }
 
-func (q *Queue) announce(message []byte) {
+func (q *Queue) announce(a encoded) {
 	if !q.profileTaken {
-		q.own.Begin(message[1:])
+		q.own.Begin(a.message[1:])
 		return
 	}
-	q.waiting = append(q.waiting, message)
+	q.waiting = append(q.waiting, a)
 	q.appendWaiting()
 }
 
 // appendWaiting appends the announcements that wait, and reports whether none is left.
 func (q *Queue) appendWaiting() bool {
 	for len(q.waiting) > 0 {
-		m := q.waiting[0]
+		m := q.waiting[0].message
 		number, err := q.Queue.Append(&batch.Message{Guarantee: wire.Agreed}, [][]byte{m})
 		if err == batch.ErrFull {
 			return false
@@ -67,6 +75,9 @@ func (q *Queue) appendWaiting() bool {
 			panic(err) // it is shorter than the shortest limit of a message, and has no groups
 		}
 		q.own.Announce(number, q.Sent(), m[1:])
+		if q.waiting[0].barrier {
+			q.barriers = append(q.barriers, number)
+		}
 		q.waiting = q.waiting[1:]
 	}
 	return true

@@ -30,6 +30,11 @@ func (q *Queue) Take(dst []batch.Datagram) (n, backlog int) {
 		more, backlog = q.Queue.Take(dst[n:])
 		n += more
 	}
+	q.tookBarrier = false
+	for len(q.barriers) > 0 && q.barriers[0] <= q.Sent() {
+		q.barriers = q.barriers[1:]
+		q.tookBarrier = true
+	}
 	backlog += len(q.waiting)
 	q.empty = backlog == 0
 	if n < len(dst) { // otherwise the rest waits for credit, and the protocol knows when that comes
@@ -37,6 +42,9 @@ func (q *Queue) Take(dst []batch.Datagram) (n, backlog int) {
 	}
 	return n, backlog
 }
+
+// TookBarrier tells package order whether the last call of Take has returned an announcement with Barrier set.
+func (q *Queue) TookBarrier() bool { return q.tookBarrier }
 
 // NoteAppended must be called after each message that was appended or lent. It reports whether
 // the loop must be woken for it.

@@ -16,6 +16,9 @@ type Announcement struct {
 	PID    uint32       // process id of the program; receivers use it only when the program joins its first group
 	Name   string       // name of the program, cut to MaxName bytes when encoded; receivers use it only when it joins its first group
 	Groups []wire.Group // groups that the program joins or leaves; empty for the other operations
+
+	// Barrier is set if no message may overtake the announcement at its own processor. It is not encoded.
+	Barrier bool
 }
 
 // Op is what a program does.
