@@ -51,6 +51,7 @@ type outgoing struct {
 
 	// queue has a channel for each sender that waits for room in buf. idle is the free list of such channels.
 	queue, idle []chan struct{}
+	turns       turns
 
 	ring   *requestRing  // shared-memory ring that carries requests to the daemon; nil if they go through the socket
 	direct *ipcio.Writer // non-blocking writer of the socket that carries requests to the daemon
@@ -128,9 +129,9 @@ func (o *outgoing) expect(r *ipc.Request) chan reply {
 
 // lock takes the lock when buf has room for size more bytes. A record that is larger than
 // maxUnwritten needs an empty buffer. If there is no room and wait is false, lock returns
-// ErrQueueFull.
+// ErrQueueFull. A sender that others have overtaken needs no room; see turns.
 func (o *outgoing) lock(ctx context.Context, wait bool, size int) error {
-	for {
+	for waited := false; ; waited = true {
 		o.mu.Lock()
 		switch {
 		case o.err != nil:
@@ -142,8 +143,14 @@ func (o *outgoing) lock(ctx context.Context, wait bool, size int) error {
 			return ErrClosed
 		case o.ring == nil && (len(o.buf) == 0 || len(o.buf)+size <= maxUnwritten),
 			o.ring != nil && (size < 0 || !o.writing && (wait || !o.ring.isFull(size))):
+			o.turns.noteRoom(size, wait)
 			return nil
-		case !wait:
+		}
+		due := o.turns.claim(size, wait, waited)
+		if due {
+			return nil
+		}
+		if !wait {
 			o.mu.Unlock()
 			return ErrQueueFull
 		}
