@@ -46,6 +46,7 @@
 //	                            drift: the rate changes every 20 ms by up to PPM
 //	incarnation ID N            of its next life; otherwise higher than all before
 //	handoff A to B              if A is the sequencer
+//	aim [times N]               starts all, hides their last datagrams, and strikes during the change; see aimed.go
 //	send ID GUARANTEE [LABEL] [size A[..B]] [set K|set any] [lent] [times N] [every D]
 //	                            GUARANTEE: unordered, fifo, agreed, safe or any. Set K has
 //	                            K%7+1 groups. With times, labels are numbered: m1, m2, …

@@ -39,6 +39,7 @@ func init() { // not a literal, because the command when refers to the table
 		"buffer":      buffer{},
 		"incarnation": incarnation{},
 		"handoff":     handOff{},
+		"aim":         aim{Times: 1},
 		"send":        send{Size: span{20, 20}},
 		"load":        load{Size: span{20, 20}},
 		"program":     program{},

@@ -19,8 +19,7 @@ const stall = time.Second
 
 // isLoaded reports whether a seed gives a loaded world. With 10 %, these are the multiples of 10.
 func (s Shape) isLoaded(seed uint64) bool {
-	fits := (s.Hosts == 0 || 3 <= s.Hosts && s.Hosts <= 9) && s.Links <= 1 && !s.Long && !s.Calm && !s.Replicas && !s.LinkFaults
-	return fits && int(seed%10*10+seed/10%10) < s.Loaded
+	return s.isOrdinary() && int(seed%10*10+seed/10%10) < s.Loaded
 }
 
 func (g *generator) loadedWorld() {

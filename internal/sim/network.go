@@ -232,6 +232,9 @@ func (w *world) carry(r *node, h *wire.Header, p *parcel) netmodel.Fate {
 		w.log("%v -> %v%s: %s", n, r, w.on(p.net), dump(p.clear))
 	}
 	stopped := len(w.rules) > 0 && w.applyRules(n, r, h, *p)
+	if !stopped && w.aimer != nil {
+		stopped = w.aimer.hide(r, h, p)
+	}
 	if w.options.datagram != nil {
 		w.options.datagram(n, r, p.clear, stopped)
 	}

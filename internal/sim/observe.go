@@ -266,6 +266,7 @@ func hasGroups(d *order.Delivery, f *wire.Frame, set *groupSet) bool {
 type Coverage struct {
 	Lives, Crashes, Restarts, Pauses, Leaves uint64
 	CrashesInChange                          uint64 // number of crashes of a processor that was taking part in forming a new configuration
+	AimedFaults                              uint64 // number of faults of the command aim
 	Cuts, Partitions, Merges, HandOffs       uint64
 	Changes, Attempts, FailedAttempts        uint64
 	PartialInstalls                          uint64 // number of configurations that some of their members never entered

@@ -47,6 +47,9 @@ func TestRandomWorlds(t *testing.T) {
 	if totals.Worlds < n && !t.Failed() {
 		t.Errorf("%d worlds were run, not %d", totals.Worlds, n)
 	}
+	if n >= 10 && totals.Coverage["aimed_faults"].Worlds == 0 && !t.Failed() {
+		t.Error("no world has aimed its faults")
+	}
 	if n < 300 {
 		return
 	}
