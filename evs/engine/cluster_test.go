@@ -325,3 +325,30 @@ func BenchmarkMessage(b *testing.B) {
 		}
 	}
 }
+
+func TestLeaveDuringPartitionIsUnconfirmed(t *testing.T) {
+	for _, g := range []engine.Guarantee{engine.Unordered, engine.Safe} {
+		w := newWorld(t, 1, 3, small).form()
+		w.cut = func(from, to int) bool { return from == 2 || to == 2 }
+		n := w.nodes[2]
+		n.send(g, 10)
+		n.Leave()
+		w.must("the end", 2100*time.Millisecond, func() bool { return n.Err() != nil })
+		if n.Err() != engine.ErrUnconfirmed {
+			t.Errorf("%v: %v", g, n.Err())
+		}
+	}
+}
+
+func TestRefusedMessageIsAcceptedBesideAFlood(t *testing.T) {
+	for _, c := range []struct{ flood, size int }{{1000, 1 << 20}, {1 << 20, 10}} {
+		w := newWorld(t, 1, 2, engine.Config{}).form()
+		n := w.nodes[0]
+		w.must("room for the message", 50*time.Millisecond, func() bool {
+			for n.send(engine.Agreed, c.flood) {
+			}
+			return n.send(engine.Agreed, c.size)
+		})
+		w.finish()
+	}
+}

@@ -1,0 +1,70 @@
+package core
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"stampede/batch"
+)
+
+const roomLimit, roomMessage = 128 << 10, 256 << 10
+
+func newRoom(t *testing.T) (*Queue, Room) {
+	c := batch.PackerConfig{DatagramBytes: 1472, MaxMessage: roomMessage, QueueBytes: QueueCapacity(roomLimit, roomMessage)}
+	q, err := NewQueue(c, batch.NewArena(make([]byte, batch.QueueMemory(c))))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return q, NewRoom(q, roomLimit, roomMessage)
+}
+
+func TestQueueHoldsAllThatRoomAdmits(t *testing.T) {
+	q, r := newRoom(t)
+	rng := rand.New(rand.NewPCG(1, 2))
+	senders := make([]Claimant, 8)
+	body := make([]byte, roomMessage)
+	taken := make([]batch.Datagram, 100)
+	most := 0
+	for now := range int64(50_000) {
+		c := &senders[rng.IntN(len(senders))]
+		size := roomMessage >> rng.IntN(6)
+		if r.Fits(size) || r.Claim(now, c, size) {
+			number, err := q.Append(&batch.Message{Origin: 1}, [][]byte{body[:size]})
+			if err != nil {
+				t.Fatalf("%d bytes after %d: %v", size, q.Queued(), err)
+			}
+			r.EndClaim(c, size)
+			r.NoteQueued(number, size)
+			most = max(most, q.Queued())
+		}
+		if now%50 == 0 {
+			n, _ := q.Take(taken)
+			q.Release(taken[:n], nil)
+			r.Update(now)
+		}
+	}
+	if most < 2*roomMessage {
+		t.Errorf("the queue had at most %d bytes, so no claim has overfilled it", most)
+	}
+}
+
+func TestAbandonedClaimGivesWay(t *testing.T) {
+	_, r := newRoom(t)
+	var first, second, third Claimant
+	for _, c := range []*Claimant{&first, &second, &third} {
+		r.Claim(0, c, roomMessage)
+	}
+	r.Update(claimTimeout)
+	if r.Claim(claimTimeout, &second, roomMessage) {
+		t.Error("the second claim is granted beside the first")
+	}
+	r.Update(claimTimeout + 1)
+	if !r.Claim(claimTimeout+1, &second, roomMessage) {
+		t.Error("the second claim still waits after the timeout")
+	}
+	r.Forget(&second)
+	r.Update(claimTimeout + 1)
+	if !r.Claim(claimTimeout+1, &third, roomMessage) {
+		t.Error("the third claim waits for a sender that is gone")
+	}
+}
