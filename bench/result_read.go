@@ -77,9 +77,10 @@ func resultFiles(path string) (files []string) {
 
 // saved collects the results of one bench: one JSON file, or else the CSV files of one directory.
 type saved struct {
-	path              string // what the user has named
-	fromJSON, fromCSV []Result
-	csvDir            string
+	path     string // what the user has named
+	fromJSON []Result
+	fromCSV  []*Result
+	csvDir   string
 }
 
 // add reads a file. It ignores those of other kinds, because a record also has tables and histograms.
@@ -91,7 +92,7 @@ func (s *saved) add(name string, content *bufio.Reader) error {
 	text := bufio.NewReaderSize(decoded, maxCSVStart)
 	if format, found := findCSVHeader(text); found {
 		if format.titleLines > 0 && name != s.path && filepath.Ext(name) == ".txt" {
-			return nil // In an archive of a recording, this is a transcript, which quotes the runs that were replaced.
+			return nil // A recording's .txt logs can quote CSV rows, which are not results.
 		}
 		if s.fromCSV != nil && s.csvDir != filepath.Dir(name) {
 			return errSeveralBenches
@@ -118,7 +119,7 @@ func (s *saved) results() ([]Result, error) {
 	case s.fromJSON != nil:
 		return s.fromJSON, nil
 	case s.fromCSV != nil:
-		return s.fromCSV, nil
+		return valuesOf(s.fromCSV), nil
 	case s.csvDir != "":
 		return nil, errors.New("it has the header of --csv, but no runs")
 	}
@@ -138,7 +139,7 @@ func decodeJSON(text io.Reader) ([]Result, error) {
 	if first, _ := d.Token(); first != json.Delim('[') {
 		return nil, malformed()
 	}
-	var runs []*Result // a growing slice of such large values would take several times their memory
+	var runs []*Result
 	hosts := 0
 	for d.More() {
 		var r struct {
@@ -165,11 +166,17 @@ func decodeJSON(text io.Reader) ([]Result, error) {
 	if _, err := d.Token(); err != nil || d.More() {
 		return nil, malformed()
 	}
+	return valuesOf(runs), nil
+}
+
+// valuesOf copies the runs into one slice. The readers collect pointers, because a growing slice of such large values
+// would take several times their memory.
+func valuesOf(runs []*Result) []Result {
 	results := make([]Result, len(runs))
 	for i, r := range runs {
 		results[i] = *r
 	}
-	return results, nil
+	return results
 }
 
 // restored completes results that were decoded from JSON.
