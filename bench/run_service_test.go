@@ -153,3 +153,15 @@ func TestWrongServicesAreNoticed(t *testing.T) {
 		})
 	}
 }
+
+func TestClientsWithoutATurnSendNothing(t *testing.T) {
+	testenv.Real(t)
+	for _, line := range []string{"engine=replica-memory clients=1000", "via=daemon clients=20"} {
+		s := ask(func(*Request) {}).expand("hosts=2 senders=1 rate=10 warmup=0s duration=250ms " + line)[0]
+		r := runOnce(t, &s, goroutine(worker.Open))
+		testenv.Must(t, r.Wrong())
+		if got := r.delivered(); got != 3 {
+			t.Errorf("%s: %d were delivered, want the 3 that were due", line, got)
+		}
+	}
+}

@@ -191,7 +191,7 @@ func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
 	for {
 		if slot > present || t.Interval > 0 && l.sequence%l.timed == 0 {
 			if present = Now(); slot > present {
-				if err := a.await(slot); err != nil {
+				if err := a.await(min(slot, t.End)); err != nil {
 					return err
 				}
 				present = Now()
@@ -214,9 +214,9 @@ func (l *Load) sendAll(ctx context.Context, t *Schedule) error {
 	}
 }
 
-// sentEnough reports whether the client has sent enough messages to stop when its schedule ends. It must send at least one,
-// even if it begins after the end.
-func (l *Load) sentEnough(t *Schedule) bool { return l.sequence >= max(1, t.Enough) }
+// sentEnough reports whether the client has sent enough messages to stop when its schedule ends. If any message is due in
+// the run, it must send at least one, however late it is.
+func (l *Load) sentEnough(t *Schedule) bool { return t.isEmpty() || l.sequence >= max(1, t.Enough) }
 
 func (l *Load) recordLateness(t *Schedule, slot, sent int64) {
 	if slot >= t.Warm {

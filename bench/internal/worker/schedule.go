@@ -28,6 +28,9 @@ const MaxDrain = 10 * time.Minute
 // over reports whether a sender stops instead of sending the message that is due at slot.
 func (t *Schedule) over(slot, present int64) bool { return slot >= t.End || present >= t.End+t.Grace }
 
+// isEmpty reports whether a client's first turn would come after the end, as when many clients share a low rate.
+func (t *Schedule) isEmpty() bool { return t.First >= t.End }
+
 // Of returns the schedule of one of a host's clients, which count from 0. The clients send in turn.
 func (t Schedule) Of(client, clients int) *Schedule {
 	t.First += int64(t.Interval * float64(client) / float64(clients))
