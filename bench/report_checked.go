@@ -45,8 +45,12 @@ func describeCheck(results []Result) string {
 	}
 	text := fmt.Sprintf("Checked in %s: %s %s the same %s %s %s. None was lost, and none came twice.",
 		runs, who, verb, grouped(float64(count)), noun, order)
-	if slices.ContainsFunc(right, func(r Result) bool { return r.Reads > 0 }) {
-		text += " No read showed fewer commands than had been answered at its caller's host."
+	if slices.ContainsFunc(right, func(r Result) bool { return r.Reads > 0 && r.hasGateway() }) {
+		text += " No read of an outside client missed a command that it had seen answered."
+	}
+	// A replica has applied all commands that it has answered, so its own callers cannot notice that it lags.
+	if slices.ContainsFunc(right, func(r Result) bool { return r.Reads > 0 && !r.hasGateway() }) {
+		text += " Reads inside a replica were not checked against the commands of other replicas."
 	}
 	return text
 }
@@ -55,7 +59,7 @@ func describeCheck(results []Result) string {
 // still say that all messages have arrived.
 func describeArrival(results []Result) string {
 	sockets := filter(results, func(r Result) bool { return r.engine().baseline })
-	if len(rightOnes(sockets)) == 0 {
+	if len(rightOnes(sockets)) == 0 || slices.ContainsFunc(sockets, func(r Result) bool { return r.Unanswered > 0 }) {
 		return ""
 	}
 	return fmt.Sprintf("Checked in %s of the sockets alone: all that was sent has arrived. They promise no order.", countRight(sockets, results))

@@ -37,6 +37,9 @@ func (r *Result) warnings() (all []warning) {
 	if r.understatesLimit() {
 		add(aboutSocketLimit, "plain UDP has lost datagrams, and repairs them slowly, so the sockets can carry more than it shows")
 	}
+	if r.Unanswered > 0 {
+		add("unanswered", "the network has lost %s of the round trips of bare UDP, and only the others are timed", grouped(float64(r.Unanswered)))
+	}
 	if r.limitedByBuffer() {
 		add("buffer", "%s", r.bufferNote())
 	}

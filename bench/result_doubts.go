@@ -50,7 +50,7 @@ func (r *Result) judgeRate(queued int64) {
 	}
 	seconds, timed := r.asked.Duration.Seconds(), float64(r.LatencyUS.count())
 	if r.Echo {
-		timed *= 2 // a request and its answer
+		timed = 2 * (timed + float64(r.Unanswered)) // a request and its answer
 	} else if !r.engine().service {
 		timed /= float64(r.clients()) // each of them times all messages of its host
 	}
@@ -69,7 +69,7 @@ const maxShortfall = 0.025
 
 // stalled reports whether a run fell short of its rate, although judgeRate found no overload.
 func (r *Result) stalled() bool {
-	return !r.RateNotReached && r.DeliveredPerS > 0 && r.Rate > 0 &&
+	return !r.RateNotReached && r.Unanswered == 0 && r.DeliveredPerS > 0 && r.Rate > 0 &&
 		r.DeliveredPerS < r.OfferedPerS*(1-maxShortfall-1/r.Rate/r.DurationS)
 }
 

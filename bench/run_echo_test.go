@@ -1,12 +1,18 @@
 package bench
 
 import (
+	"context"
+	"encoding/binary"
 	"fmt"
+	"net"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
 
+	"stampede/bench/internal/worker"
 	"stampede/evs"
+	"stampede/internal/testkit/testenv"
 )
 
 func shortEcho(via string) Scenario {
@@ -74,5 +80,50 @@ func TestEchoSuiteComparesWithinARound(t *testing.T) {
 		return fmt.Sprint(strings.Fields(line)) == "[echo 1000/s poll socket=ring seal=on 64 B 3 ms - 1.50 3/3]"
 	}) {
 		t.Errorf("%s", &table)
+	}
+}
+
+// relayEchoes forwards datagrams between two hosts until conn is closed, except for those with the lost numbers.
+func relayEchoes(conn *net.UDPConn, hosts []netip.AddrPort, lost []uint64) {
+	buf := make([]byte, 1<<16)
+	for {
+		n, from, err := conn.ReadFromUDPAddrPort(buf)
+		if err != nil {
+			return
+		}
+		if i := slices.Index(hosts, from); i >= 0 && !slices.Contains(lost, binary.LittleEndian.Uint64(buf)) {
+			conn.WriteToUDPAddrPort(buf[:n], hosts[1-i])
+		}
+	}
+}
+
+func TestBareEchoTimesWhatALossyNetworkAnswers(t *testing.T) {
+	testenv.Real(t)
+	testenv.NotShort(t)
+	lost := []uint64{20, 21, 59} // Request 59 is the last one.
+	for name, size := range map[string]int{"many in flight": 64, "one in flight": 40_000} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			relay, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
+			testenv.Must(t, err)
+			defer relay.Close()
+			address := relay.LocalAddr().(*net.UDPAddr).AddrPort()
+			s := shortEcho("auto")
+			s.Engine = "roundtrip"
+			s.Size = size
+			r := runOnce(t, &s, goroutine(func(ctx context.Context, a *worker.Assignment) (*worker.System, error) {
+				if a.Host == 1 {
+					go relayEchoes(relay, a.Peers, lost)
+				}
+				a.Peers = []netip.AddrPort{address, address}
+				return worker.Open(ctx, a)
+			}))
+			testenv.Must(t, r.Wrong())
+			if r.PerHost[0].Sent != 60 || r.Unanswered < uint64(len(lost)) || r.LatencyUS.count() == 0 {
+				t.Errorf("%d requests, %d unanswered, %d timed", r.PerHost[0].Sent, r.Unanswered, r.LatencyUS.count())
+			}
+			wantShown(t, r, "only the others are timed", true)
+			wantShown(t, r, "all that was sent has arrived", false)
+		})
 	}
 }

@@ -27,6 +27,9 @@ func TestReadsAreMixedWithCommands(t *testing.T) {
 			testenv.Must(t, s.Validate())
 			r := runOnce(t, &s, goroutine(worker.Open))
 			testenv.Must(t, r.Wrong())
+			if text := describeCheck([]Result{r}); strings.Contains(text, "No read") != s.hasGateway() {
+				t.Errorf("only an outside client can notice a stale read, but the report says: %s", text)
+			}
 			if s.Rate == 0 { // Without a rate, the number of calls depends on the machine.
 				return
 			}

@@ -26,11 +26,19 @@ type bareEcho struct {
 	total     uint64 // number of requests that are due in the whole run
 	sent      uint64
 	ended     atomic.Bool   // whether the last request has been sent
-	next      uint64        // one more than the highest sequence number received
+	askedAt   int64         // time of the latest request
+	abandoned uint64        // requests below this sequence number no longer count against the window
+	next      atomic.Uint64 // one more than the highest sequence number received
 	got       atomic.Uint64 // number of datagrams of the right length that were received
 	order     Digest
 	roundTrip *hdrhistogram.Histogram
 }
+
+// An unanswered request counts as lost when a later one is answered, or after one of these times.
+const (
+	fullWindowTimeout = int64(200 * time.Millisecond) // while it keeps further requests from being sent
+	lastAnswerTimeout = int64(2 * time.Second)        // at the end of the run
+)
 
 func openBareEcho(a *Assignment) (*System, error) {
 	conn, err := net.DialUDP("udp", net.UDPAddrFromAddrPort(a.Bind), net.UDPAddrFromAddrPort(a.Peers[2-a.Host]))
@@ -58,9 +66,20 @@ func openBareEcho(a *Assignment) (*System, error) {
 
 // Delivered counts requests and answers, as the other engines do.
 func (h *bareEcho) Delivered() uint64 { return 2 * h.got.Load() }
+
 func (h *bareEcho) Complete() bool {
-	return h.Host == answerer || h.ended.Load() && h.got.Load() == h.sent
+	if h.Host == answerer {
+		return true
+	}
+	if !h.ended.Load() {
+		return false
+	}
+	got := h.got.Load()
+	return got == h.sent || EnoughAnswers(got, h.sent) && Now()-h.askedAt > lastAnswerTimeout
 }
+
+// EnoughAnswers reports whether an echo of bare UDP has a figure. If most requests are lost, the network is broken.
+func EnoughAnswers(answers, requests uint64) bool { return answers > requests/2 }
 
 func (h *bareEcho) Report() Client {
 	got := Seen{Distinct: h.got.Load()}
@@ -134,13 +153,22 @@ func (h *bareEcho) askAll(ctx context.Context) error {
 	return err
 }
 
-func (h *bareEcho) due() int64   { return h.t.Due(h.sent) }
-func (h *bareEcho) mayAsk() bool { return !h.ended.Load() && h.sent < h.got.Load()+h.window }
+func (h *bareEcho) due() int64 { return h.t.Due(h.sent) }
+
+func (h *bareEcho) windowIsFull() bool { return h.sent >= max(h.next.Load(), h.abandoned)+h.window }
+
+func (h *bareEcho) mayAsk() bool {
+	return !h.ended.Load() && (!h.windowIsFull() || Now()-h.askedAt > fullWindowTimeout)
+}
 
 func (h *bareEcho) ask() error {
+	if h.windowIsFull() {
+		h.abandoned = h.sent
+	}
 	Label(h.payload, h.sent, h.due())
 	err := h.send(h.payload)
-	h.ended.Store(h.sent == h.total || Now() >= h.t.End+h.t.Grace)
+	h.askedAt = Now()
+	h.ended.Store(h.sent == h.total || h.askedAt >= h.t.End+h.t.Grace)
 	return err
 }
 
@@ -165,10 +193,10 @@ func (h *bareEcho) take(b []byte) (err error) {
 	case slot >= h.t.Warm && slot < h.t.End:
 		h.roundTrip.RecordValue(min(max(1, Now()-slot), MaxLatency))
 	}
-	if sequence := beginning(b); sequence < h.next {
+	if sequence := beginning(b); sequence < h.next.Load() {
 		h.order.Disordered++
 	} else {
-		h.next = sequence + 1
+		h.next.Store(sequence + 1)
 	}
 	h.got.Add(1)
 	return err
