@@ -22,6 +22,7 @@ type engine struct {
 	stores     bool // whether it needs a directory on each host
 	echoes     bool // whether it can answer requests; see Scenario.Echo
 	pingPong   bool // whether each sender has only one message in flight, so that even a flood measures latency
+	hasServer  bool // whether the work is done by another process than the worker
 	hidesOrder bool // whether its order cannot be checked
 
 	// setup is the present Result.Setup, and formerSetup that of saved results which name none.
@@ -45,6 +46,8 @@ type engine struct {
 	// subject is what a worker of this program opens. If it is External, the worker is the program that client names.
 	subject worker.Subject
 	client  cclient.Library
+	// listensAt has the sockets of an external engine. Its servers would take any program there for one of theirs.
+	listensAt *worker.ServerSockets
 	// prepare builds or finds what is needed beside the client. It may be nil.
 	prepare func(context.Context, *bench) error
 	// withDaemon returns a command that runs a client of libcpg and its daemon.

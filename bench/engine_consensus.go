@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stampede/bench/cclient"
+	"stampede/bench/internal/worker"
 )
 
 // consensus stands for the program of the engines raft and etcd. It is a module of its own, so that nobody else needs its
@@ -40,6 +41,7 @@ func raftEngine() *engine {
 	e := consensusEngine("raft")
 	e.setup = "raft-wal+LogCache"
 	e.formerSetup = "BoltDB"
+	e.listensAt = &worker.ServerSockets{TCP: []uint16{7000, 7001}}
 	e.minDetect = 5 * time.Millisecond
 	e.defaultDetect = time.Second // as in raft.DefaultConfig
 	e.timeouts = func(s *Scenario) string {
@@ -65,6 +67,8 @@ func raftEngine() *engine {
 func etcdEngine() *engine {
 	e := consensusEngine("etcd")
 	e.hidesOrder = true
+	e.hasServer = true
+	e.listensAt = &worker.ServerSockets{TCP: []uint16{2379, 2380}}
 	e.lacks = e.lacks.and("stream", "its client waits for each answer").and("pause", lackedByOthers["pause"]).
 		and("reads", "bench cannot see its state to check them; use --engine replica or raft")
 	e.prepare = func(_ context.Context, b *bench) error {

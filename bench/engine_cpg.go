@@ -16,6 +16,7 @@ func corosyncKnetEngine() *engine {
 	return &engine{
 		name: "corosync-knet", peer: true, timedUntil: untilDelivered, startPerHost: 4 * time.Second,
 		lacks: lackedByExternal, normalize: ignoreVia, describe: describeExternal, client: cclient.CPG,
+		hasServer: true, listensAt: &worker.ServerSockets{UDP: []uint16{5405}, Abstract: "@cpg"},
 		minDetect: 126 * time.Millisecond, // Corosync retransmits the token after 1/4.2 of it, and refuses less than 30 ms for that
 		timeouts: func(s *Scenario) string {
 			if s.Detect == 0 {

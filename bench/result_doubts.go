@@ -135,6 +135,9 @@ func (r *Result) pausesExplainTail() bool {
 
 // addStarved names the hosts that lacked far more CPU time than most, which the average of all would hide.
 func (r *Result) addStarved() {
+	if r.engine().hasServer { // A worker without callers is idle, however busy its server is.
+		return
+	}
 	var lacked []float64
 	for _, h := range r.PerHost {
 		lacked = append(lacked, max(h.CPUWaitPercent, min(100, ratio(h.PausedMS/10, h.DurationS))))

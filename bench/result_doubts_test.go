@@ -107,6 +107,14 @@ func TestOneStarvedHostIsNamed(t *testing.T) {
 	}
 }
 
+func TestBusyCallersBesideIdleWorkersOfEtcdAreNotStarved(t *testing.T) {
+	r := Result{Scenario: Scenario{Engine: "etcd"}, PerHost: []HostResult{{CPUWaitPercent: 50}, {}, {}}}
+	r.addStarved()
+	if r.LackedCPU != "" {
+		t.Error(r.LackedCPU)
+	}
+}
+
 func TestPercentilesEndWithTheSamples(t *testing.T) {
 	r := pacedResult(func(_ int, _ *worker.Outcome, c *worker.Client) { c.Own, c.All = worker.Bars{{1e6, 1}}, nil })
 	r.RateNotReached = false

@@ -26,6 +26,29 @@ func startWorker(name string, at hosts.Launcher, s *Scenario, command []string) 
 	return hosts.Start(name, cmd)
 }
 
+// checkSocketsAreFree returns an error if any host already runs a server at the engine's sockets. All hosts are checked
+// before the first server starts, because that would send to the others at once.
+func (b *bench) checkSocketsAreFree(ctx context.Context, s *Scenario, assignments []worker.Assignment, where *site) error {
+	sockets := s.engine().listensAt
+	if sockets == nil {
+		return nil
+	}
+	c := newCluster(s, b.progress)
+	defer c.stop()
+	for _, a := range assignments[:s.Hosts] {
+		p, err := b.startOn(where, a.Host, where.name(a.Host), s, b.worker(where))
+		if err != nil {
+			return err
+		}
+		c.add(a.Host, false, p)
+		a.MustBeFree = sockets
+		if err := p.Send(worker.Order{Assignment: &a}); err != nil {
+			return err
+		}
+	}
+	return c.ready(ctx)
+}
+
 // startAll starts the workers of all hosts and waits until they are ready: daemons
 // first, if there are any.
 func (b *bench) startAll(ctx context.Context, c *cluster, assignments []worker.Assignment, where *site) error {
@@ -37,6 +60,11 @@ func (b *bench) startAll(ctx context.Context, c *cluster, assignments []worker.A
 		for _, a := range assignments {
 			if isDaemon && a.IsStranger() {
 				continue
+			}
+			if a.IsStranger() && a.Plan.Gateway { // Until the replicas are ready, another program may have their ports.
+				if err := c.ready(ctx); err != nil {
+					return err
+				}
 			}
 			a.Daemon = isDaemon
 			if c.scenario.sealed() && !a.IsStranger() {

@@ -20,7 +20,7 @@ func Work(ctx context.Context, in io.Reader, out io.Writer) error {
 // Service is a replicated service, as one host sees it. For Scenario.Stream it needs two further methods:
 // Send(context.Context, []byte) error submits a command, and Receive(context.Context) error waits for the next answer.
 // For Scenario.Reads it needs Read(ctx context.Context, f func()) error, which calls f when Host.Apply has got all
-// commands that were answered before.
+// commands that were answered before. If its server is another process, a method ServerPID() int lets its CPU time count.
 type Service interface {
 	// Do gives a command to the service, and returns when it has taken effect. caller counts from 0.
 	Do(ctx context.Context, caller int, command []byte) error
@@ -32,6 +32,7 @@ type Host struct {
 	ID        int          // number of this host, from 1
 	Addresses []netip.Addr // IP addresses of all hosts, indexed by host number - 1
 	Directory string       // directory in which this host's replica keeps its data
+	Cluster   string       // name that all hosts of this run share, and no other run has
 	Engine    string
 	Size      int                         // bytes of a command
 	Apply     func(command []byte) []byte // applies a command to the bench's state machine, which checks it; not used with etcd
@@ -44,7 +45,7 @@ type Host struct {
 func WorkFor(ctx context.Context, in io.Reader, out io.Writer, open func(context.Context, *Host) (Service, error)) error {
 	return worker.Work(ctx, in, out, func(ctx context.Context, a *worker.Assignment) (*worker.System, error) {
 		t := worker.NewTally(&a.Plan)
-		h := Host{ID: a.Host, Directory: a.Directory, Engine: a.Plan.Engine, Size: a.Plan.Size, Apply: t.Apply}
+		h := Host{ID: a.Host, Cluster: a.Cluster, Directory: a.Directory, Engine: a.Plan.Engine, Size: a.Plan.Size, Apply: t.Apply}
 		if a.Plan.Killed == 1 {
 			h.LeaderTimeout = a.Plan.FailureTimeout
 		}

@@ -26,13 +26,13 @@ func corosync() (string, error) {
 // beside starts the daemon $1 with the flags $2 and the configuration $3, and becomes the
 // command in the other arguments. Corosync and its library leave files in three
 // directories, so each host gets its own. The end of the daemon is reported as
-// every worker of a run reports a failure.
+// every worker of a run reports a failure. The client reads the daemon's pid to count its CPU time.
 const beside = `for dir in /run /dev/shm /var/lib/corosync; do
 	mount -t tmpfs -o nosuid,nodev,mode=0755 stampede-bench $dir || exit
 done
 printf %s "$3" >/run/corosync.conf
 daemon=$1 flags=$2; shift 3
-{ "$daemon" $flags /run/corosync.conf >&2
+{ sh -c 'echo $$ >/run/bench-daemon.pid && exec "$@"' sh "$daemon" $flags /run/corosync.conf >&2
 echo "{\"Failed\":{\"Reason\":\"the daemon ended with status $?\",\"Again\":true}}"; } &
 exec "$@"`
 

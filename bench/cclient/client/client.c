@@ -236,7 +236,7 @@ static int64_t keep_books(void)
 	int64_t t = now();
 	struct mark *due = !warm.at && t >= warm_at ? &warm : !end.at && t >= end_at ? &end : NULL;
 	if (due)
-		*due = (struct mark){t, delivered, read_clock(CLOCK_PROCESS_CPUTIME_ID)};
+		*due = (struct mark){t, delivered, read_clock(CLOCK_PROCESS_CPUTIME_ID) + bus_daemon_cpu_ns()};
 	if (t >= tell_at) {
 		tell_at = t + TELL_NS;
 		printf("{\"Progress\":{\"At\":%" PRId64 ",\"Delivered\":%" PRIu64 ",\"Complete\":%s}}\n", t, delivered,

@@ -34,6 +34,7 @@ int64_t bus_retry_ns(void);                              /* when to try again wh
 uint64_t bus_window(void);                               /* the most messages of a flood that are sent and not delivered */
 uint64_t bus_burst(void);                                /* the most messages that are sent between two dispatches */
 int64_t bus_rest_ns(void);                               /* how long to wait for something to dispatch after that */
+int64_t bus_daemon_cpu_ns(void);                         /* the daemon's CPU time; 0 if the daemon reports that itself */
 
 /* check.c: what was delivered, as worker/check.go has it */
 void check_begin(int senders, int clients);

@@ -1,5 +1,6 @@
 /* Corosync's closed process groups. */
 #include <corosync/cpg.h>
+#include <stdio.h>
 #include <time.h>
 
 #include "client.h"
@@ -9,6 +10,7 @@
 enum { WINDOW_BYTES = 1 << 20, WINDOW_LEAST = 4, WINDOW_MOST = 4096 };
 
 static cpg_handle_t cpg;
+static clockid_t daemon_clock;
 static const struct cpg_name group = {.length = 5, .value = "bench"};
 
 /* A message has no number here. It is its sender's sequence + 1, as far as the
@@ -41,6 +43,24 @@ static void on_change(cpg_handle_t h, const struct cpg_name *name, const struct 
 	configured(n);
 }
 
+/* The script in corosync.go writes the file before it starts the daemon. */
+static void find_daemon_clock(void)
+{
+	int pid;
+	FILE *file = fopen("/run/bench-daemon.pid", "r");
+	if (!file || fscanf(file, "%d", &pid) != 1 || clock_getcpuclockid(pid, &daemon_clock) != 0)
+		fail("the daemon that bench has started does not run");
+	fclose(file);
+}
+
+int64_t bus_daemon_cpu_ns(void)
+{
+	struct timespec t;
+	if (clock_gettime(daemon_clock, &t) != 0)
+		fail("the daemon has ended");
+	return t.tv_sec * INT64_C(1000000000) + t.tv_nsec;
+}
+
 /* The daemon may be just starting. Its end, or the parent's, ends this too. */
 void bus_open(void)
 {
@@ -48,6 +68,7 @@ void bus_open(void)
 	struct timespec nap = {.tv_nsec = 20 * 1000 * 1000};
 	while (cpg_initialize(&cpg, &callbacks) != CS_OK)
 		nanosleep(&nap, NULL);
+	find_daemon_clock();
 	cs_error_t e;
 	while ((e = cpg_join(cpg, &group)) == CS_ERR_TRY_AGAIN)
 		nanosleep(&nap, NULL);

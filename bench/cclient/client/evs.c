@@ -83,3 +83,5 @@ uint64_t bus_burst(void)
 }
 
 int64_t bus_rest_ns(void) { return 0; }
+
+int64_t bus_daemon_cpu_ns(void) { return 0; }

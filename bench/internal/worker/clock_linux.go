@@ -62,3 +62,14 @@ func cpuTime() int64 {
 	}
 	return u.Utime.Nano() + u.Stime.Nano()
 }
+
+// cpuTimeOf is like cpuTime for another process. It returns 0 if there is no such process.
+func cpuTimeOf(pid int) int64 {
+	const schedulerClock = 2
+	clock := int32(^pid<<3 | schedulerClock) // as clock_getcpuclockid(3) computes it
+	var t unix.Timespec
+	if unix.ClockGettime(clock, &t) != nil {
+		return 0
+	}
+	return t.Nano()
+}

@@ -15,6 +15,9 @@ func Now() int64 { return epoch + int64(time.Since(began)) - clockOffset.Load() 
 // cpuTime is not known here.
 func cpuTime() int64 { return 0 }
 
+// cpuTimeOf is not known here.
+func cpuTimeOf(int) int64 { return 0 }
+
 // alarm wakes a goroutine at a time of the shared clock.
 type alarm struct{}
 

@@ -20,6 +20,8 @@ import (
 // Open opens what an assignment describes, connected to that of all hosts.
 func Open(ctx context.Context, a *Assignment) (*System, error) {
 	switch {
+	case a.MustBeFree != nil:
+		return openSocketCheck(a)
 	case a.IsStranger() && a.Plan.Gateway:
 		return openGateway(ctx, a)
 	case a.IsStranger():

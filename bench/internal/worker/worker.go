@@ -46,6 +46,9 @@ type Assignment struct {
 	// Replicas are the TCP addresses at which a replicated service serves its gateway, if it has one.
 	Replicas []netip.AddrPort `json:",omitempty"`
 
+	// MustBeFree is set for a worker that only checks these sockets before a run.
+	MustBeFree *ServerSockets `json:",omitempty"`
+
 	// Target is where a stranger sends forged datagrams. If it is not valid, a stranger only
 	// receives.
 	Target netip.AddrPort
@@ -66,7 +69,7 @@ type Report struct {
 type Mark struct {
 	At        int64
 	Delivered uint64 // number of messages delivered so far, summed over the worker's clients
-	CPU       int64  // ns of CPU time that the worker process has used so far
+	CPU       int64  // ns of CPU time that the worker process and any server of its own have used so far
 	CPUWait   int64  `json:",omitempty"` // ns that the worker's threads have waited for a CPU; 0 in progress reports
 	Datagrams uint64 `json:",omitempty"` // number of datagrams that the processor has received; set only in a nearly idle run
 	Sequencer int    `json:",omitempty"` // host that is the sequencer; reported only by a host that is to be killed or paused
@@ -149,6 +152,7 @@ type System struct {
 	sequencer func() int    // returns the host that is the sequencer; nil unless the worker has a processor
 	spins     bool          // whether the host busy-waits, and so needs a CPU of its own
 	pinned    []int         // numbers of the CPUs to which the worker process is pinned; nil if it is not
+	serverPID int           // process that the worker has started, and whose CPU time counts as its own; 0 = none
 	Close     func() error
 	disturb   func(ctx context.Context) error // causes the run's planned event, such as a key change, in the measured time; nil = none
 }
@@ -397,6 +401,9 @@ func (w *worker) extend() {
 
 func (w *worker) read() reading {
 	r := reading{Mark: w.mark()}
+	if pid := w.system.serverPID; pid != 0 {
+		r.CPU += cpuTimeOf(pid)
+	}
 	r.CPUWait = cpuWait()
 	r.Datagrams = w.datagrams()
 	if w.system.stages != nil {
