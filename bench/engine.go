@@ -27,6 +27,8 @@ type engine struct {
 
 	// setup is the present Result.Setup, and formerSetup that of saved results which name none.
 	setup, formerSetup string
+	// readSetup is appended to setup in runs with reads.
+	readSetup string
 
 	timedUntil   string        // what ends the latency of a message, for the head of a table
 	startPerHost time.Duration // time that each host may add to the start of the cluster
@@ -64,7 +66,7 @@ func init() {
 	for _, e := range []*engine{
 		stampedeEngine(), replicaEngine("replica", true), replicaEngine("replica-memory", false),
 		rawEngine(), roundTripEngine(), stampedeCPGEngine(), corosyncUDPEngine(), corosyncKnetEngine(),
-		raftEngine(), etcdEngine(),
+		corosyncActiveEngine(), corosyncTunedEngine(), raftEngine(), packedRaftEngine(), etcdEngine(),
 	} {
 		engines = append(engines, choices[*engine]{{e.name, e}}...)
 	}

@@ -40,6 +40,7 @@ func consensusEngine(name string) *engine {
 func raftEngine() *engine {
 	e := consensusEngine("raft")
 	e.setup = "raft-wal+LogCache"
+	e.readSetup = "+strict-reads"
 	e.formerSetup = "BoltDB"
 	e.listensAt = &worker.ServerSockets{TCP: []uint16{7000, 7001}}
 	e.minDetect = 5 * time.Millisecond
@@ -61,6 +62,17 @@ func raftEngine() *engine {
 		refuse(s.Reads > 0, "reads", s.Reads, "only the leader can read, and it is to be killed; use --kill member")
 		refuse(s.Stream || s.InFlight > 0, "kill", s.Kill, "a follower forwards single commands; leave out --stream and --in-flight")
 	}
+	return e
+}
+
+// packedRaftEngine is Raft below application code that packs the commands of concurrent callers into one entry.
+func packedRaftEngine() *engine {
+	plain := raftEngine()
+	e := consensusEngine("raft-packed")
+	e.setup = plain.setup + "+packing"
+	e.readSetup = plain.readSetup
+	e.listensAt = plain.listensAt
+	e.lacks = e.lacks.and("stream", "it packs the commands of several callers; use --clients, or --engine raft")
 	return e
 }
 

@@ -50,3 +50,16 @@ func TestReportsNameTheSetupOfRaft(t *testing.T) {
 		}
 	}
 }
+
+func TestSetupOfRaftNamesPackingAndStrictReads(t *testing.T) {
+	for line, want := range map[string]string{
+		"engine=raft":                "raft-wal+LogCache+strict-reads",
+		"engine=raft-packed reads=0": "raft-wal+LogCache+packing",
+	} {
+		s := halfReads(t, "lab=true "+line)
+		testenv.Must(t, s.Validate())
+		if got := newResult(&s, Environment{}).Setup; got != want {
+			t.Errorf("%s: the setup is %q, want %q", line, got, want)
+		}
+	}
+}

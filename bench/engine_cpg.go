@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"stampede/bench/cclient"
@@ -10,7 +11,8 @@ import (
 	"stampede/evs"
 )
 
-// These engines are used through libcpg. All get the same client in C, and the same corosync.conf.
+// These engines are used through libcpg. All get the same client in C, and the same corosync.conf but for the
+// settings in their setup.
 
 func corosyncKnetEngine() *engine {
 	return &engine{
@@ -28,6 +30,26 @@ func corosyncKnetEngine() *engine {
 			return cclient.WithCorosync(conf.String(), client...)
 		},
 	}
+}
+
+// corosyncActiveEngine sends on all links at once. In the default mode, a failed link stops Corosync for seconds.
+func corosyncActiveEngine() *engine { return corosyncWith("corosync-active", "link_mode: active") }
+
+// corosyncTunedEngine has the settings for a low latency. They give a flood less throughput than the defaults.
+func corosyncTunedEngine() *engine {
+	return corosyncWith("corosync-tuned", "window_size: 300", "max_messages: 170", "crypto_model: openssl")
+}
+
+// corosyncWith returns the engine corosync-knet with further lines in the section totem.
+func corosyncWith(name string, totem ...string) *engine {
+	e := corosyncKnetEngine()
+	e.name = name
+	e.setup = strings.ReplaceAll(strings.Join(totem, "+"), " ", "")
+	e.withDaemon = func(_ *bench, _ *site, _ *worker.Assignment, conf cclient.Config, client []string) ([]string, error) {
+		conf.Totem = totem
+		return cclient.WithCorosync(conf.String(), client...)
+	}
+	return e
 }
 
 func corosyncUDPEngine() *engine {

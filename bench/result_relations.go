@@ -10,6 +10,7 @@ var relations = []struct {
 	differ func(*Scenario)
 }{
 	{"raft", false, func(s *Scenario) { ofService(s, "raft") }},
+	{"raft-packed", false, func(s *Scenario) { ofService(s, "raft-packed") }},
 	{"etcd", false, func(s *Scenario) { ofService(s, "etcd") }},
 	{"local", false, func(s *Scenario) { // callers in the program of a replica, as many as there may be, in place of a gateway
 		if s.hasGateway() {
@@ -29,6 +30,8 @@ var relations = []struct {
 	{"raw", false, func(s *Scenario) { s.Engine = "raw" }},
 	{"corosync-udp", false, func(s *Scenario) { s.Engine = "corosync-udp" }},
 	{"corosync-knet", false, func(s *Scenario) { s.Engine = "corosync-knet" }},
+	{"corosync-active", false, func(s *Scenario) { s.Engine = "corosync-active" }},
+	{"corosync-tuned", false, func(s *Scenario) { s.Engine = "corosync-tuned" }},
 	{"clear", false, func(s *Scenario) { s.Seal = "off" }},
 	{"stranger", false, func(s *Scenario) { // the same forged datagrams, sent to a stranger
 		if s.Forged == "member" {

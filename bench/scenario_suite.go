@@ -85,7 +85,7 @@ var Suites = []Suite{
 		"size=64,1350 seal=on forged=stranger,member",
 	}},
 	{"replica", "replicated services, on disk and in memory, beside Raft and etcd; in memory also beside a safe message; and the suite gateway", append([]string{
-		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,etcd",
+		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,raft-packed,etcd",
 		"size=1350,16000 senders=1 clients=64 engine=replica-memory,replica,etcd,raft",
 		"size=64 senders=1 rate=100 engine=replica-memory",
 		"size=64 senders=1 rate=100 guarantee=safe via=receive",
@@ -111,7 +111,7 @@ var Suites = []Suite{
 		"size=64 rate=100,1000 engine=stampede,roundtrip,corosync-knet",
 		"size=64 rate=1000 engine=stampede-cpg",
 		"size=64 rate=100,1000 guarantee=safe",
-		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,etcd",
+		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,raft-packed,etcd",
 	}},
 	{"cpg", "one program for libcpg, on Stampede and on Corosync", []string{
 		"size=64,8000 engine=stampede-cpg,corosync-knet",

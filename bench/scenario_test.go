@@ -81,7 +81,7 @@ func TestRefusals(t *testing.T) {
 		{func(s *Scenario) { s.Loss = 100 }, "loss 100"},
 		{func(s *Scenario) { s.Loss = math.NaN() }, "loss NaN"},
 		{func(s *Scenario) { s.Loss = 99.9 }, ""},
-		{func(s *Scenario) { s.Engine = "spread" }, `engine "spread" is none of stampede, replica, replica-memory, raw, roundtrip, stampede-cpg, corosync-udp, corosync-knet, raft, etcd`},
+		{func(s *Scenario) { s.Engine = "spread" }, `engine "spread" is none of stampede, replica, replica-memory, raw, roundtrip, stampede-cpg, corosync-udp, corosync-knet, corosync-active, corosync-tuned, raft, raft-packed, etcd`},
 		{func(s *Scenario) { s.Engine = "roundtrip" }, ""},
 		{func(s *Scenario) { s.Engine, s.Rate = "roundtrip", 10 }, ""},
 		{func(s *Scenario) { s.Engine, s.Hosts, s.Senders = "roundtrip", 1, 1 }, "hosts 1 with engine roundtrip"},

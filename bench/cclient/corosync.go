@@ -96,6 +96,7 @@ type Config struct {
 	Group   netip.Addr     // IP multicast group; if it is not valid, the daemons use unicast with kronosnet, Corosync's default
 	Encrypt bool           // whether Corosync encrypts its packets; only with its transport kronosnet
 	Token   time.Duration  // Corosync's token timeout, for any number of hosts; 0 = its default, which grows with the number of hosts
+	Totem   []string       // further lines of the section totem, such as "link_mode: active"
 }
 
 // Conf returns the text of a Config with one link and the default timeout.
@@ -111,6 +112,9 @@ func (c Config) String() string {
 	}
 	if c.Token > 0 {
 		more += fmt.Sprintf("\ttoken: %d\n\ttoken_coefficient: 0\n", c.Token.Milliseconds())
+	}
+	for _, line := range c.Totem {
+		more += "\t" + line + "\n"
 	}
 	crypto := "crypto_cipher: none\n\tcrypto_hash: none"
 	if c.Encrypt {

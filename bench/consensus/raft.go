@@ -19,6 +19,7 @@ import (
 type raftService struct {
 	*raft.Raft
 	*leaderReads
+	packer  *packer               // nil if each command is an entry of its own
 	futures chan raft.ApplyFuture // commands of Send that were not received yet, oldest first
 }
 
@@ -44,6 +45,12 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	c.NoLegacyTelemetry = true
 	c.LogLevel = "ERROR"
 	var fsm raft.FSM = machine(h.Apply)
+	entryBytes := h.Size
+	packs := h.Engine == "raft-packed"
+	if packs {
+		fsm = unpacking(h.Apply, h.Size)
+		entryBytes += raft.SuggestedMaxDataSize
+	}
 	if h.LeaderTimeout > 0 {
 		c.HeartbeatTimeout = h.LeaderTimeout
 		c.ElectionTimeout = h.LeaderTimeout
@@ -58,7 +65,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	cache, err := raft.NewLogCache(min(maxCachedEntries, maxCachedBytes/h.Size), store)
+	cache, err := raft.NewLogCache(min(maxCachedEntries, maxCachedBytes/entryBytes), store)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +73,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	transport, err := raft.NewTCPTransportWithConfig(string(self.Address), nil, &raft.NetworkTransportConfig{
+	tcp, err := raft.NewTCPTransportWithConfig(string(self.Address), nil, &raft.NetworkTransportConfig{
 		MaxPool:                 3,
 		MaxRPCsInFlight:         1, // On a local network, larger batches gain more than pipelining does.
 		Timeout:                 10 * time.Second,
@@ -76,6 +83,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	if err != nil {
 		return nil, err
 	}
+	transport := &confirmingTransport{NetworkTransport: tcp, needed: len(all.Servers) / 2}
 	r, err := raft.NewRaft(c, fsm, cache, store, snapshots, transport)
 	if err != nil {
 		return nil, err
@@ -89,7 +97,7 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 			if h.LeaderTimeout > 0 {
 				return newForwarder(r, h)
 			}
-			return raftService{Raft: r, leaderReads: &leaderReads{raft: r}, futures: make(chan raft.ApplyFuture, replica.Window)}, nil
+			return newRaftService(r, transport, packs), nil
 		}
 		if leader == self.Address {
 			r.LeadershipTransferToServer(first.ID, first.Address).Error() // if it fails, it is tried again
@@ -99,7 +107,18 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 	return nil, ctx.Err()
 }
 
+func newRaftService(r *raft.Raft, transport *confirmingTransport, packs bool) raftService {
+	s := raftService{Raft: r, leaderReads: &leaderReads{raft: r, transport: transport}, futures: make(chan raft.ApplyFuture, replica.Window)}
+	if packs {
+		s.packer = newPacker(func(entry []byte) error { return r.Apply(entry, 0).Error() })
+	}
+	return s
+}
+
 func (s raftService) Do(_ context.Context, _ int, command []byte) error {
+	if s.packer != nil {
+		return s.packer.do(command)
+	}
 	return s.Apply(append([]byte(nil), command...), 0).Error()
 }
 

@@ -12,10 +12,11 @@ import (
 // A read need not wait for the commit index to be applied: all commands and reads are answered from the leader's state
 // machine, so that has all that any caller has seen. Only a new leader must first apply the commands of earlier terms.
 //
-// VerifyLeader also counts replies to requests that were sent before it was called. So a read can take less than a round
-// trip, and its guarantee is a little weaker than that of Replica.Read.
+// VerifyLeader also counts replies to requests that were sent before it was called. A deposed leader can pass that
+// check, so a read also waits until a majority has answered later requests.
 type leaderReads struct {
-	raft *raft.Raft
+	raft      *raft.Raft
+	transport *confirmingTransport
 
 	mu   sync.Mutex
 	next *verification // the verification that has not begun, and that new reads may therefore share; nil = none
@@ -32,7 +33,7 @@ type verification struct {
 
 // Read calls f after a verification that began after the call. The first read that needs a verification makes it itself,
 // so that a single caller pays for no further goroutine.
-func (l *leaderReads) Read(_ context.Context, f func()) error {
+func (l *leaderReads) Read(ctx context.Context, f func()) error {
 	l.mu.Lock()
 	isFirst := l.next == nil
 	if isFirst {
@@ -46,7 +47,7 @@ func (l *leaderReads) Read(_ context.Context, f func()) error {
 		l.mu.Lock()
 		l.next = nil
 		l.mu.Unlock()
-		v.err = l.verify()
+		v.err = l.verify(ctx)
 		close(v.done)
 		l.verifying.Unlock()
 	}
@@ -57,11 +58,21 @@ func (l *leaderReads) Read(_ context.Context, f func()) error {
 	return v.err
 }
 
-func (l *leaderReads) verify() error {
-	if err := l.raft.VerifyLeader().Error(); err != nil {
+func (l *leaderReads) verify(ctx context.Context) error {
+	term := l.raft.CurrentTerm()
+	verdict := l.transport.confirm(term)
+	if err := l.raft.VerifyLeader().Error(); err != nil { // It makes the library send a request to each follower.
 		return err
 	}
-	if term := l.raft.CurrentTerm(); term != l.readyTerm {
+	select {
+	case err := <-verdict:
+		if err != nil {
+			return err
+		}
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if term != l.readyTerm {
 		if err := l.raft.Barrier(0).Error(); err != nil {
 			return err
 		}

@@ -129,7 +129,8 @@ func (f *benchFlags) define(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&q.Engines, "engine", []string{s.Engine}, "what to measure, one or more of "+bench.EngineWords+". "+
 		"replica is a replicated service. --engine raw is not --socket raw: it is the sockets alone, without Stampede's order and repair. "+
 		"roundtrip is the same with one message at a time. stampede-cpg runs Corosync's client on Stampede. "+
-		"It and those after it need --lab or --on")
+		"It and those after it need --lab or --on. corosync-active sends on all links, corosync-tuned is set up for low latency, "+
+		"and raft-packed puts concurrent commands into one entry")
 	flags.IntVar(&q.Repeat, "repeat", 1, fmt.Sprintf("how often to run everything, 1 to %d times (default 1; with variants and no suite, 10 rounds of 1s)", bench.MaxRepeat))
 	s.Senders = 0 // all
 	s.Flags(flags)

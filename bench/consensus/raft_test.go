@@ -1,0 +1,80 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+func TestWaitingCommandsShareAnEntryAndItsError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		entries := make(chan []byte)
+		k := newPacker(func(entry []byte) error {
+			entries <- entry
+			return raft.ErrLeadershipLost
+		})
+		commands := []string{"aa", "bb", "cc", "dd", "ee"}
+		for _, command := range commands {
+			go func() {
+				if err := k.do([]byte(command)); !errors.Is(err, raft.ErrLeadershipLost) {
+					t.Errorf("%s: the error is %v", command, err)
+				}
+			}()
+			synctest.Wait()
+		}
+		var applied []string
+		apply := unpacking(func(command []byte) []byte {
+			applied = append(applied, string(command))
+			return nil
+		}, 2)
+		for range packsInFlight + 1 {
+			apply(<-entries)
+		}
+		slices.Sort(applied)
+		if !slices.Equal(applied, commands) {
+			t.Errorf("applied %q, want %q", applied, commands)
+		}
+	})
+}
+
+func TestOnlyRepliesToLaterRequestsConfirmTheLeader(t *testing.T) {
+	tcp, err := raft.NewTCPTransport("127.0.0.1:0", nil, 1, time.Minute, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tcp.Close()
+	leader := &confirmingTransport{NetworkTransport: tcp, needed: 2}
+	// The transport sends to itself, and the test answers for the followers.
+	ask := func(follower raft.ServerID) (answer func(term uint64)) {
+		done := make(chan error)
+		go func() {
+			done <- leader.AppendEntries(follower, tcp.LocalAddr(), new(raft.AppendEntriesRequest), new(raft.AppendEntriesResponse))
+		}()
+		request := <-tcp.Consumer()
+		return func(term uint64) {
+			request.Respond(&raft.AppendEntriesResponse{Term: term}, nil)
+			if err := <-done; err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	for lastTerm, want := range map[uint64]error{1: nil, 2: raft.ErrNotLeader} {
+		answerEarlier := ask("a")
+		verdict := leader.confirm(1)
+		answerEarlier(1)
+		ask("b")(1)
+		ask("b")(1)
+		if len(verdict) > 0 {
+			t.Fatal("an earlier request, or one follower's second reply, has counted")
+		}
+		ask("a")(lastTerm)
+		if err := <-verdict; !errors.Is(err, want) {
+			t.Errorf("after a reply in term %d, the verdict is %v, want %v", lastTerm, err, want)
+		}
+	}
+}
