@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -162,6 +163,45 @@ func TestClientsWithoutATurnSendNothing(t *testing.T) {
 		testenv.Must(t, r.Wrong())
 		if got := r.delivered(); got != 3 {
 			t.Errorf("%s: %d were delivered, want the 3 that were due", line, got)
+		}
+	}
+}
+
+// stuckReader answers commands at once, and never a read.
+type stuckReader struct {
+	laggingService
+	earlier context.Context // that of the latest command
+}
+
+func (s *stuckReader) Do(ctx context.Context, _ int, _ []byte) error {
+	s.earlier = ctx
+	return nil
+}
+
+func (s *stuckReader) Read(ctx context.Context, _ func()) error {
+	if ctx == s.earlier || s.earlier.Err() == nil {
+		return errors.New("the context of the command is still in use")
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestEachCallGetsItsOwnTimeout(t *testing.T) {
+	s := halfReads(t, "rate=200 call-timeout=1ms")
+	testenv.Must(t, s.Validate())
+	r := runOnce(t, &s, goroutine(func(_ context.Context, a *worker.Assignment) (*worker.System, error) {
+		return worker.ServiceSystem(new(stuckReader), a, nil), nil
+	}))
+	if !strings.Contains(r.Error, "raise --call-timeout: context deadline exceeded") {
+		t.Errorf("the error is %q", r.Error)
+	}
+}
+
+func TestCallTimeoutWithoutAnEffectIsRefused(t *testing.T) {
+	for _, line := range []string{"call-timeout=-1s", "engine=stampede", "engine=raft lab=true", "stream=true", "in-flight=1"} {
+		s := halfReads(t, "reads=0 call-timeout=1s "+line)
+		if err := s.Validate(); !strings.HasPrefix(fmt.Sprint(err), "call-timeout ") {
+			t.Errorf("%s: the error is %v", line, err)
 		}
 	}
 }

@@ -118,6 +118,8 @@ type Scenario struct {
 	Stream bool `json:"stream,omitempty"`        // whether one caller on each host gives commands without waiting for each
 	Reads  int  `json:"reads_percent,omitempty"` // percent of the calls of a service that are linearizable reads
 
+	CallTimeout time.Duration `json:"call_timeout_ns,omitempty"` // timeout of the context that each call of a service gets; 0 = all share one context
+
 	InFlight int    `json:"in_flight,omitempty"` // commands that a stream, or else a client outside the cluster, keeps unanswered
 	State    int    `json:"state_mb,omitempty"`  // MB of state that the replicated service holds before its outside client begins
 	During   string `json:"during,omitempty"`    // what the replicated service undergoes mid-run: backup, version (an upgrade) or ""
@@ -160,6 +162,8 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.BoolVar(&s.CrashNotice, "crash-notice", s.CrashNotice, "let a host that is killed tell the others at once")
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.IntVar(&s.Reads, "reads", s.Reads, "percent of the calls of a replicated service that are linearizable reads, up to 99")
+	flags.DurationVar(&s.CallTimeout, "call-timeout", s.CallTimeout,
+		"give each call of a replica its own context with this timeout, as a server does (default one context for all)")
 	flags.BoolVar(&s.Stream, "stream", s.Stream,
 		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight,
@@ -365,6 +369,9 @@ func (s *Scenario) Validate() error {
 	if s.Reads != 0 {
 		s.validateReads(refuse)
 	}
+	if s.CallTimeout != 0 {
+		s.validateCallTimeout(refuse)
+	}
 	if s.Echo {
 		s.validateEcho(refuse)
 	}
@@ -439,6 +446,12 @@ func (s *Scenario) validateReads(refuse func(bool, string, ...any)) {
 	refuse(s.Stream, "reads %d with stream: a stream carries only commands; use --clients instead", s.Reads)
 	refuse(s.Queries || s.During != "" || s.Follower != "", "reads %d with queries, during or follower: these have their own load; choose one", s.Reads)
 	refuse(s.InFlight > MaxClients, "reads %d with in-flight %d: each call in flight takes a caller; use at most %d", s.Reads, s.InFlight, MaxClients)
+}
+
+func (s *Scenario) validateCallTimeout(refuse func(bool, string, ...any)) {
+	refuse(s.CallTimeout < 0, "call-timeout %v is negative", s.CallTimeout)
+	refuse(s.engine().subject != worker.Replica, "call-timeout %v with engine %s: use --engine replica", s.CallTimeout, s.Engine)
+	refuse(s.Stream || s.InFlight > 0, "call-timeout %v with stream or in-flight: it is for callers inside a replica; use --clients", s.CallTimeout)
 }
 
 // The values of During and Follower.

@@ -20,7 +20,7 @@ func (s *Scenario) compileWorkload() worker.Workload {
 		Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
 		InParts: s.InParts, ZeroCopy: s.ZeroCopy, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
 		Stream: s.Stream, Gateway: s.hasGateway(), InFlight: s.InFlight, Queries: s.Queries, StateMB: s.Join + s.State,
-		ReadPercent: s.Reads,
+		ReadPercent: s.Reads, CallTimeout: s.CallTimeout,
 	}
 	switch s.via() {
 	case viaServe:

@@ -328,7 +328,7 @@ func (f *benchFlags) plan(ctx context.Context, flags *pflag.FlagSet) (*bench.Pla
 	}
 	duration := s.Duration
 	f.setDefaults(flags)
-	if len(q.Suites) == 0 && q.Lists == nil && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight", "reads"}, flags.Changed) {
+	if len(q.Suites) == 0 && q.Lists == nil && !s.Echo && !slices.ContainsFunc([]string{"size", "rate", "kill", "pause", "join", "stream", "in-flight", "reads", "call-timeout"}, flags.Changed) {
 		q.Suites = []string{bench.Suites[0].Name}
 		q.FirstLook = s.Socket != "ring" // a ring has no system calls to count
 		flags.Visit(func(flag *pflag.Flag) { q.FirstLook = q.FirstLook && slices.Contains(firstLookFlags, flag.Name) })

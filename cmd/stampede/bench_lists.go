@@ -39,7 +39,7 @@ var (
 )
 
 // offIsZero are the numeric flags whose feature is switched off by 0.
-var offIsZero = []string{"busy-poll", "rate", "loss", "pause", "join", "reads", "link-loss", "link-rate", "slow-port", "bulk-tcp"}
+var offIsZero = []string{"busy-poll", "rate", "loss", "pause", "join", "reads", "call-timeout", "link-loss", "link-rate", "slow-port", "bulk-tcp"}
 
 const listHint = "write a list without spaces, or put it in quotes"
 

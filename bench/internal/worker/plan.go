@@ -41,7 +41,8 @@ type Workload struct {
 	StateMB  int  // size of the state before the run begins
 	Follower Follower
 
-	ReadPercent int // share of the calls that are linearizable reads
+	ReadPercent int           // share of the calls that are linearizable reads
+	CallTimeout time.Duration // timeout of each call's own context; 0 = all calls share one context
 }
 
 // Subject is the kind of system that a worker opens.
