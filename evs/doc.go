@@ -72,7 +72,8 @@
 //
 // A message is accepted when the call that sends it returns nil. All processors that stay in
 // one configuration with its sender deliver an accepted message. It can be lost only if the
-// sender fails, or is closed without Leave. Processors that the network cuts off from the
+// sender fails, is closed without Leave, or gets an error from [Processor.Leave].
+// Processors that the network cuts off from the
 // sender may not receive it.
 //
 // # When the configuration changes

@@ -216,6 +216,7 @@ func nameOf(names []string, i int, kind string) string {
 
 // Group is the key of a group, which is a topic for messages. Groups need not be created: a
 // program joins one, or sends to it. Use GroupNamed or ParseGroup for groups with names.
+// Names with # are reserved for replicated services, which use NAME#all, NAME#1 and the like.
 type Group [32]byte
 
 // GroupNamed returns the group with the given name: the key is the name, filled up

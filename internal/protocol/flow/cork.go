@@ -25,7 +25,7 @@ const (
 	maxCork = 1 * ms
 )
 
-// note sets the gaps from the data and the datagrams of stamps that are under way.
+// note computes how long the next short datagram must wait, separately for data and for stamps, from what is under way.
 func (k *cork) note(data Amount, stamps int) {
 	halves := int(2 * data.Bytes / uint64(k.cfg.Datagram))
 	k.dataGap = k.gap(int(data.Datagrams) - halves) // Datagrams that are half full on average do not count.
