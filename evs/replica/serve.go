@@ -89,6 +89,8 @@ func (s *server) init(o *Options) {
 // listener to be the outermost one. Unless it wraps plain TCP connections on Linux, Serve can only pace the handshakes,
 // and each silent connection holds up the others for 10 ms.
 // The callbacks of its tls.Config should be quick, because each holds up other handshakes for up to 200 ms.
+// The limit ends at the replica's first reply, so it misses a handshake that begins with a HelloRetryRequest. To avoid
+// those, leave tls.Config.CurvePreferences unset, or include a curve for which the clients send a key, such as X25519.
 //
 // Serve returns when ctx or the replica ends, or l fails, and the error says which. It closes l and the connections first. A replica may
 // serve several listeners.

@@ -33,7 +33,7 @@ func (b *answerBuffer) begin() {
 	b.open = true
 }
 
-// sendPart cuts the batch, and sends what has collected, with a part of the present answer.
+// sendPart tells the client to resend the remaining queries, and sends the finished answers and part.
 func (b *answerBuffer) sendPart(part []byte) error {
 	b.c.writing <- struct{}{}
 	defer func() { <-b.c.writing }()

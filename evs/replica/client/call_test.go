@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -123,4 +124,51 @@ func TestClosedClientsLeaveNoResults(t *testing.T) {
 	if _, err := client.Retire(ctx, o, oldest); err != nil {
 		t.Errorf("the first session was evicted: %v", err)
 	}
+}
+
+func TestNumberOfAFailedCallTellsWhetherItWasSent(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *service) {
+		s.startAll()
+		c := connect(t.Context(), t, s.at("1"))
+		check := func(timeout time.Duration, number uint64, want error) error {
+			t.Helper()
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			r, err := c.CallNumbered(ctx, nil)
+			if r.Number != number || !errors.Is(err, want) {
+				t.Errorf("got the number %d and %v, want %d and %v", r.Number, err, number, want)
+			}
+			return err
+		}
+		if err := check(0, 0, context.DeadlineExceeded); err != context.DeadlineExceeded {
+			t.Errorf("the error of the context is wrapped: %v", err)
+		}
+		s.Partition(1)
+		check(3*time.Second, 1, context.DeadlineExceeded)
+		check(time.Second, 0, context.DeadlineExceeded)
+		s.Heal()
+		check(time.Minute, 2, nil)
+		s.Partition(1)
+		time.Sleep(3 * time.Second)
+		time.AfterFunc(time.Second, func() { c.Close() })
+		check(time.Minute, 0, client.ErrClosed)
+		s.Heal()
+		if last, err := client.Retire(t.Context(), s.at("1"), c.Session()); last != 2 {
+			t.Errorf("Retire returns %d, %v", last, err)
+		}
+	})
+}
+
+func TestSendDoesNotOvertakeACallInAnOutage(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *service) {
+		s.startAll()
+		c := connect(t.Context(), t, s.at("1"))
+		s.Partition(1)
+		time.Sleep(3 * time.Second)
+		go c.Call(t.Context(), nil)
+		synctest.Wait()
+		if number, err := c.Send(t.Context(), nil); number != 2 {
+			t.Errorf("Send returns %d, %v", number, err)
+		}
+	})
 }

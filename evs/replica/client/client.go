@@ -1,7 +1,8 @@
 // Package client uses a replicated service from outside its cluster, through the ports that its replicas serve.
 //
 // A [Client] sends commands: [Client.Call] waits for the result, and [Client.Send] keeps thousands in flight. The
-// service applies each once and in order, also when the serving replica fails: the Client then moves to another one.
+// service applies each once and in the order of their numbers, also when the serving replica fails: the Client then moves
+// to another one. Send numbers its command at once. A Call that fails may have taken no number, and is then never applied.
 // A [Reader] queries the state without a command. [Follow] receives the events that the service emits, without gaps or
 // duplicates.
 //
@@ -109,10 +110,15 @@ func (c *Client) Send(ctx context.Context, command []byte) (number uint64, err e
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.wait(ctx, &c.room, c.hasRoom); err != nil {
-		return 0, err
+	for {
+		if err := c.wait(ctx, &c.room, c.hasRoom); err != nil {
+			return 0, err
+		}
+		c.sendEarlierCalls()
+		if c.hasRoom() {
+			return c.enqueue(command), nil
+		}
 	}
-	return c.enqueue(command), nil
 }
 
 func (c *Client) checkLength(command []byte) error {
@@ -346,6 +352,8 @@ func (c *Client) deliver(now int64, r Result) {
 
 // Retire closes a session for good, and returns the number of its last command that was applied. No later one will be. A program calls
 // it for the Session of its predecessor, and then opens its own. Retire can be repeated, until the service evicts the session.
+//
+// Compare the number with those that Send and CallNumbered have returned. Do not count calls, because one that fails may take no number.
 func Retire(ctx context.Context, o Options, s Session) (last uint64, err error) {
 	d, err := newDialer(o)
 	if err != nil {

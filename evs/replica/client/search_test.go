@@ -282,3 +282,14 @@ func TestClientsOwnDelayIsNotSilence(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowLookupFallsBackToTheLastAddresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, d := newScript("good-good", Options{})
+		searchFor(d)
+		d.lookupHost = func(ctx context.Context, _ string) ([]net.IPAddr, error) { return s.lookup(ctx, "slowname") }
+		if took, err := searchFor(d); err != nil || took > 400*ms {
+			t.Errorf("after %v: %v", took, err)
+		}
+	})
+}

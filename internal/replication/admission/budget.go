@@ -14,22 +14,27 @@ const (
 	periodTime = 50 * ms
 	// maxCommitTime bounds the budget after outages, which look like slow commits.
 	maxCommitTime = 500 * ms
+	// commitsPerCommand is for how many commits a command may wait: two, if it just misses a sync.
+	commitsPerCommand = 2
+	// samples is how many measurements of each kind are kept, so that one outlier has no effect.
+	samples = 3
 
 	// These hold until there are measurements.
 	initialRate       = 5.0 / ms
 	initialCommitTime = 200 * ms
+	initialBusyTime   = 1 * ms // is added to the measured time, which says little after a few commands
 )
 
 // Budget limits the commands under way to those that keep the state machine busy: as many as it applies during two
 // commits, and a little more. All sources of all replicas share that.
 type Budget struct {
-	rates    [3]float64 // commands per ns in the last periods; the highest counts, so that a rare slow command does not
-	measured bool       // whether a period has ended
-	commands int64      // number of commands applied in the present period
-	busy     int64      // time spent applying commands in the present period
+	rates    [samples]float64 // commands per ns in the last periods; the highest counts, so that a rare slow command does not
+	measured bool             // whether a period has ended
+	commands int64            // number of commands applied in the present period
+	busy     int64            // time spent applying commands in the present period
 
-	commitTimes [3]int64 // the last times from a submission to its commit; the median counts
-	timed       uint64   // serial number of the batch whose commit is being timed; 0 = none
+	commitTimes [samples]int64 // the last times from a submission to its commit; the median counts
+	timed       uint64         // serial number of the batch whose commit is being timed; 0 = none
 	timedSince  int64
 
 	share, total int
@@ -37,7 +42,7 @@ type Budget struct {
 
 // NewBudget returns the Budget of a replica that has just started.
 func NewBudget() *Budget {
-	b := &Budget{commitTimes: [3]int64{initialCommitTime, initialCommitTime, initialCommitTime}}
+	b := &Budget{commitTimes: [samples]int64{initialCommitTime, initialCommitTime, initialCommitTime}}
 	b.NoteApplied(0, 0)
 	return b
 }
@@ -57,13 +62,13 @@ func (b *Budget) NoteApplied(commands, busy int64) {
 	b.busy += busy
 	switch {
 	case b.busy >= periodTime && b.commands > 0:
-		b.rates = [3]float64{b.rates[1], b.rates[2], float64(b.commands) / float64(b.busy)}
+		b.rates = [samples]float64{b.rates[1], b.rates[2], float64(b.commands) / float64(b.busy)}
 		b.measured = true
 		b.commands = 0
 		b.busy = 0
 	case !b.measured: // A fast machine may need hours for its first period.
-		rate := initialRate + float64(b.commands)/float64(b.busy+1*ms)
-		b.rates = [3]float64{rate, rate, rate}
+		rate := initialRate + float64(b.commands)/float64(b.busy+initialBusyTime)
+		b.rates = [samples]float64{rate, rate, rate}
 	}
 	b.update()
 }
@@ -82,7 +87,7 @@ func (b *Budget) Awaits(committed uint64) bool { return b.timed != 0 && b.timed 
 
 // NoteCommitted notes the time at which Awaits has become true.
 func (b *Budget) NoteCommitted(now int64) {
-	b.commitTimes = [3]int64{b.commitTimes[1], b.commitTimes[2], min(now-b.timedSince, maxCommitTime)}
+	b.commitTimes = [samples]int64{b.commitTimes[1], b.commitTimes[2], min(now-b.timedSince, maxCommitTime)}
 	b.timed = 0
 	b.update()
 }
@@ -94,5 +99,5 @@ func (b *Budget) update() {
 	slices.Sort(times[:])
 	commandsIn := func(time int64) int { return minShare + int(min(rate*float64(time), 1<<30)) }
 	b.share = commandsIn(shareTime)
-	b.total = commandsIn(shareTime + 2*times[1]) // A command that just misses a sync waits for two.
+	b.total = commandsIn(shareTime + commitsPerCommand*times[samples/2])
 }

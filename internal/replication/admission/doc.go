@@ -4,7 +4,7 @@
 // commands is submitted, and the others wait where a caller who gives up costs nothing:
 //
 //   - a [Budget] says how many commands a replica may have under way, from the speed of its state machine;
-//   - a [Queue] holds the calls that wait, in a replica or in an outside client, and chooses the next one.
+//   - a [Queue] holds the calls that wait, in a replica, a Client or a Reader, and chooses the next one.
 //
 // Neither refuses a call. Both are pure, and not safe for concurrent use. Times are in ns of any monotonic clock.
 package admission

@@ -1,8 +1,14 @@
 package batching
 
-// Windows count bytes, which say nothing about the time that commands take. So each pool also keeps within the limit of
-// an admission.Budget. A pool whose commands all fit is not affected. A saturated one is paced: it submits them in
-// short batches, each as soon as there is room.
+// This file keeps the backlog of the state machine short. The windows of lanes cannot do that, because they count bytes,
+// which say nothing about the time that commands take. So an admission.Budget limits the commands that each pool has
+// under way. There is a pool for the callers of Do, one for all streams, and one for all outside clients.
+//
+// A pool is saturated if it has more commands than its limit. It is then paced: its lanes take turns to submit a short
+// batch, each as soon as there is room. A pool whose commands all fit is not affected.
+
+// pacingHysteresis is the factor by which a pool must fall below its limit before it returns to long batches.
+const pacingHysteresis = 3
 
 // limit returns how many commands a pool may have under way.
 func (s *Scheduler[T]) limit(p *pool[T]) int {
@@ -25,10 +31,10 @@ func (s *Scheduler[T]) saturated(p *pool[T]) bool { return s.exceeds(p, p.comman
 // paced reports whether a pool submits short batches.
 func (s *Scheduler[T]) paced(p *pool[T]) bool { return p.staysPaced || s.saturated(p) }
 
-// updatePacing keeps a pool paced until it has fallen to a third of its limit. At each return to long batches, the next
+// updatePacing keeps a pool paced until it has fallen well below its limit. At each return to long batches, the next
 // commands wait for all that are under way, so a load near the limit would have twice the latency now and then.
 func (s *Scheduler[T]) updatePacing(p *pool[T]) {
-	p.staysPaced = s.paced(p) && s.exceeds(p, 3*(p.commands+p.waiting))
+	p.staysPaced = s.paced(p) && s.exceeds(p, pacingHysteresis*(p.commands+p.waiting))
 }
 
 // Paced reports whether any batches are kept short, because the state machine limits the service.
