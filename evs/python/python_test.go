@@ -80,7 +80,7 @@ func TestPython(t *testing.T) {
 		testenv.Skip(t, "needs Python 3.9 or later, with its module ssl")
 	}
 	// The cache of go test notices a change only in files that this process has opened.
-	for _, pattern := range []string{"*/*.py", "../../docs/python.md"} {
+	for _, pattern := range []string{"*/*.py", "../../docs/python.md", "../../internal/replication/admission/testdata/*"} {
 		files, _ := filepath.Glob(pattern)
 		for _, f := range files {
 			_, err := os.ReadFile(f)

@@ -15,6 +15,7 @@ from ._errors import (
     DisconnectedError,
     Error,
     ForgottenError,
+    NotSentError,
     SlowError,
     UnavailableError,
 )
@@ -41,6 +42,7 @@ __all__ = [
     "Guarantee",
     "Member",
     "Message",
+    "NotSentError",
     "Pending",
     "Position",
     "Program",

@@ -119,6 +119,8 @@ class Pending:
 class Client(_Resource):
     """A session with a replicated service, which applies each command once, in the order of submission.
 
+    The exception is a call that is held back: see call.
+
     It tries the replicas in turn, until they refuse it for good, as with an expired certificate. It then raises the
     cause. submit waits while 16,384 commands or 8 MiB are unanswered, and close waits for their results.
     """
@@ -133,7 +135,11 @@ class Client(_Resource):
         return self._commands.session
 
     def call(self, command: Bytes, timeout: float | None = None) -> bytes:
-        """Submits a command and returns its result. To get the result even after a timeout, use submit."""
+        """Sends a command and returns its result. To get the result even after a timeout, use submit.
+
+        The command is held back while the service is unreachable or overloaded. If the call fails meanwhile, it raises
+        NotSentError. Later commands overtake it only under overload, and only if it can time out or be cancelled.
+        """
         return self._driver.run(self._commands.call(command, math.inf if timeout is None else timeout), timeout)
 
     def submit(self, command: Bytes, timeout: float | None = None) -> Pending:
@@ -154,7 +160,7 @@ class Reader(_Resource):
 
     def query(self, query: Bytes, timeout: float | None = None) -> Answer:
         """Returns the answer from a state that includes every command that was answered anywhere before the call."""
-        return self._driver.run(self._querying.query(query), timeout)
+        return self._driver.run(self._querying.query(query, math.inf if timeout is None else timeout), timeout)
 
 
 class Follower(_Resource):
@@ -191,7 +197,10 @@ class Follower(_Resource):
 
 
 def retire(service: Service | str, session: Session, *, timeout: float | None = OPEN_TIMEOUT) -> int:
-    """Ends a session for good, and returns the number of its last applied command. It can be repeated."""
+    """Ends a session for good, and returns the number of its last applied command. It can be repeated.
+
+    A call that has raised NotSentError has no number, and one that was cancelled may have none.
+    """
     retirement = Retirement(service, session)
     ThreadDriver(retirement, timeout).close(None)
     return retirement.last

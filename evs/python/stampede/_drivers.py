@@ -38,6 +38,7 @@ Condition = Callable[[], object]
 Subject = Union[int, str]
 ROOM, EVENT, OPEN_OR_CLOSE = _SHARED_SUBJECTS = "room", "event", "open or close"
 # An operation yields what it waits for, and the text for a timeout. It may be resumed early.
+# A timeout is raised inside it, and it must pass on that error or a more exact one.
 Operation = Generator[tuple[Subject, Condition, str], None, T]
 OPEN_TIMEOUT = CLOSE_TIMEOUT = 10.0
 _CANCELLED_CLOSE_TIMEOUT = 0.1
@@ -284,8 +285,8 @@ class ThreadDriver:
                         self._waiters.remove(operation)
                         return value
                     if not _remaining(deadline):
-                        operation.close()  # Once the lock is released, it could take effect and make the text untrue.
-                        raise self._protocol.timed_out(waiting)
+                        # Once the lock is released, the operation could take effect and make the error untrue.
+                        operation.throw(self._protocol.timed_out(waiting))
                     waiter = threading.Lock()
                     waiter.acquire()
                     self._waiters.add(operation, subject, condition, partial(self._resume, waiter))
@@ -388,7 +389,7 @@ class LoopDriver:
             while True:
                 subject, condition, waiting = next(operation)
                 if expired:
-                    raise self._protocol.timed_out(waiting)
+                    operation.throw(self._protocol.timed_out(waiting))
                 future = self._loop.create_future()
                 self._waiters.add(operation, subject, condition, resume := partial(self._resume, future))
                 timer = None if timeout is None else self._loop.call_later(_remaining(deadline), resume)

@@ -35,3 +35,36 @@ class ConflictError(Error):
 
 class ForgottenError(Error):
     """The service no longer has the session, or the events after the position."""
+
+
+class NotSentError(Error):
+    """Client.call has ended before its command got a number, so that is never applied, and retire does not count it.
+
+    The exception is also an instance of the class for its cause, such as DeadlineError or ClosedError.
+    """
+
+
+class NotSentDeadlineError(NotSentError, DeadlineError):
+    """The timeout of a call has passed before its command was sent."""
+
+
+class NotSentClosedError(NotSentError, ClosedError):
+    """The client was closed before the command was sent."""
+
+
+class NotSentDeniedError(NotSentError, DeniedError):
+    """The service has refused the session or an earlier command before this one was sent."""
+
+
+class NotSentConflictError(NotSentError, ConflictError):
+    """The service was restored or overridden before the command was sent."""
+
+
+class NotSentForgottenError(NotSentError, ForgottenError):
+    """The service has forgotten the session before the command was sent."""
+
+
+def not_sent(cause: Error) -> NotSentError:
+    """Returns a NotSentError that the handlers for its cause catch, too."""
+    kinds = NotSentError, *NotSentError.__subclasses__()
+    return next((kind for kind in kinds if issubclass(kind, type(cause))), NotSentError)(*cause.args)

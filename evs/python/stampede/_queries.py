@@ -5,11 +5,11 @@ from __future__ import annotations
 import io
 import math
 import time
-from collections import OrderedDict, deque
+from collections import deque
 from dataclasses import dataclass
-from operator import attrgetter
 from struct import pack, unpack_from
 
+from ._admission import Queue, Ticket
 from ._drivers import Operation
 from ._errors import Error
 from ._link import DENIED, FAILED, INVALID, UNAVAILABLE, Failure, Link, error_of, silent_for
@@ -22,17 +22,16 @@ _QUERIES = 5  # the purpose in the hello
 _MAX_QUERY = 1 << 16
 _MAX_BATCH = 256  # most queries in a batch; those after a cut are sent again, so more could waste time
 _MAX_BATCH_BYTES = 4 + _MAX_QUERY
+_LONG_BACKLOG = 8  # waiting batches from which one more round trip adds little to the latency of a query
 _MAX_STALLS = 3  # how often a replica may stall during a query before the query is given up
 _MAX_CONNECTIONS = 16
 _MAX_LONG = 4  # connections that may wait for a replica's turn for long answers
 _BUSY = 0.02  # seconds for which all connections must have been busy before another is opened
-_OVERLOAD = 1.0  # seconds for which the newest queries go first, after a caller has given up
 
 
 @dataclass(eq=False)
-class _Query:
-    data: bytes
-    arrived: float
+class _Query(Ticket):
+    data: bytes = b""
     outcome: Answer | Error | None = None
     abandoned: bool = False  # whether its caller no longer waits
     long: bool = False  # whether a replica has said that its answer must wait for a turn
@@ -53,6 +52,28 @@ class _Lane:
         self.batch: deque[_Query] = deque()  # the unanswered queries
         self.answer = io.BytesIO()  # what has arrived of the answer to batch[0]
         self.sent = 0.0  # time at which the batch was sent
+        self.size = 0  # number of queries that were sent in it
+        self.max_batch = _MAX_BATCH  # most queries that a batch has carried since the last cut
+        self.cut_after = 0.0  # time from sending a batch to the last cut
+        self.last_took = 0.0  # time from sending the last batch to its end
+
+    def batch_limit(self, waiting: int) -> int:
+        """Returns how many queries the next batch may have. Each that a cut drops loses a round trip.
+
+        Batches double while they end sooner than a cut would come. A round trip that has grown hides that, so they
+        also try to double if a failure costs little.
+        """
+        if not self.takes_batches:
+            return 1
+        grows = self.last_took < self.cut_after or waiting > _LONG_BACKLOG * self.max_batch
+        return min(2 * self.max_batch, _MAX_BATCH) if grows else self.max_batch
+
+    def cut(self, now: float) -> list[_Query]:
+        """Removes and returns the queries that the replica has dropped."""
+        dropped = [self.batch.pop() for _ in range(len(self.batch) - 1)]
+        self.max_batch = self.size - len(dropped)
+        self.cut_after = now - self.sent
+        return dropped
 
     def send(self, batch: list[_Query], now: float) -> None:
         if self.takes_batches and not batch[0].long:
@@ -61,6 +82,8 @@ class _Lane:
             kind, body = _QUERY, batch[0].data
         self.link.outgoing += pack("<IB", 1 + len(body), kind) + body
         self.batch.extend(batch)
+        self.size = len(batch)
+        self.max_batch = max(self.max_batch, self.size)
         self.sent = self.link.heard = now  # a replica is silent between batches
 
 
@@ -73,11 +96,9 @@ class Querying(Connecting):
     def __init__(self, service: Service | str) -> None:
         super().__init__(service)
         self._lanes: list[_Lane] = []
-        self._waiting: OrderedDict[_Query, None] = OrderedDict()  # oldest first
-        self._waiting_long: OrderedDict[_Query, None] = OrderedDict()
-        self._gave_up = -math.inf  # time at which a caller last left without an answer
+        self._waiting: Queue[_Query] = Queue()
+        self._waiting_long: Queue[_Query] = Queue()
         self._needed = -math.inf  # time at which another connection was last needed
-        self._batches = 0
 
     def hello(self) -> bytes:
         self.history = ""  # each answer names its own history
@@ -100,7 +121,8 @@ class Querying(Connecting):
         if not self.opened or (self._next_queue() and len(self._lanes) < _MAX_CONNECTIONS):
             self._needed = now
             due = max((lane.sent + _BUSY for lane in self._lanes), default=now)
-            if not self._search and now < due:
+            slow = any(0 < lane.cut_after <= lane.last_took for lane in self._lanes)  # Batches cannot grow.
+            if not self._search and now < due and not slow:
                 self.deadline = due
                 return
         elif not self._search or now >= self._needed + ATTEMPT_TIMEOUT:
@@ -110,24 +132,25 @@ class Querying(Connecting):
         try:
             link = self.search(now)
         except Error as error:
-            self._refused(error)
+            self._refused(error, now)
             return
         if link:
             self._lanes.append(_Lane(link, self.history))
             self.opened = True
             self.deadline = now
 
-    def _refused(self, error: Error) -> None:
+    def _refused(self, error: Error, now: float) -> None:
         """Handles the end of a search that all replicas have refused."""
         self.end_search()
         cure = ": replicas of Stampede 0.3.0 and earlier answer no queries" if "unknown purpose" in str(error) else ""
         if not self.opened:
             raise type(error)(f"{error}{cure}")
         for queue in self._waiting, self._waiting_long:
-            while queue and not self._lanes:
-                self._complete(queue.popitem()[0], type(error)(f"{error}{cure}"))
+            while not self._lanes and (query := queue.next(now)):
+                queue.leave(now, query)
+                self._complete(query, type(error)(f"{error}{cure}"))
 
-    def _next_queue(self) -> OrderedDict[_Query, None]:
+    def _next_queue(self) -> Queue[_Query]:
         if self._waiting_long and sum(lane.batch[0].long for lane in self._lanes if lane.batch) < _MAX_LONG:
             return self._waiting_long
         return self._waiting
@@ -137,35 +160,26 @@ class Querying(Connecting):
             if not lane.batch and (queue := self._next_queue()):
                 lane.send(self._take(queue, lane, now), now)
 
-    def _take(self, queue: OrderedDict[_Query, None], lane: _Lane, now: float) -> list[_Query]:
+    def _take(self, queue: Queue[_Query], lane: _Lane, now: float) -> list[_Query]:
         """Removes the next batch of a connection from a queue."""
-        # While callers give up, the oldest queries would be answered too late. They get a share, so that none starves.
-        self._batches += 1
-        newest_first = now < self._gave_up + _OVERLOAD and self._batches % 8 != 0
-        limit = _MAX_BATCH if lane.takes_batches else 1
+        limit = lane.batch_limit(len(queue) // len(self._lanes))
         batch: list[_Query] = []
         size = 0
-        for query in reversed(queue) if newest_first else queue:
+        while len(batch) < limit and (query := queue.next(now)):
             size += 4 + len(query.data)
-            full = len(batch) >= limit or size > _MAX_BATCH_BYTES
-            if batch and (full or query.goes_alone() or batch[0].goes_alone()):
+            if batch and (size > _MAX_BATCH_BYTES or query.goes_alone() or batch[0].goes_alone()):
                 break
+            queue.admit(now, query, 0)
             batch.append(query)
-        for query in batch:
-            del queue[query]
         return batch
 
+    def _queue_of(self, query: _Query) -> Queue[_Query]:
+        return self._waiting_long if query.long else self._waiting
+
     def _put_back(self, queries: list[_Query]) -> None:
-        """Puts queries back into their places in the queue."""
-        waiting = list(self._waiting)
-        for query in queries:
-            if query.abandoned:
-                continue
-            if query.long:
-                self._waiting_long[query] = None
-            else:
-                waiting.append(query)
-        self._waiting = OrderedDict.fromkeys(sorted(waiting, key=attrgetter("arrived")))
+        """Puts queries back into their places in the queues."""
+        for queue in self._waiting, self._waiting_long:
+            queue.put_back([query for query in queries if not query.abandoned and self._queue_of(query) is queue])
 
     def _complete(self, query: _Query, outcome: Answer | Error) -> None:
         query.outcome = outcome
@@ -174,22 +188,26 @@ class Querying(Connecting):
     def _read(self, lane: _Lane, now: float) -> None:
         for kind, body in lane.link.frames(now):
             if lane.batch:
-                self._on_frame(lane, kind, body)
+                self._on_frame(lane, kind, body, now)
         silence = self._service.silence
         if lane.link.failure or (lane.batch and now >= lane.link.heard + silence):
             self._close(lane)
             self._on_failure(lane, lane.link.failure or silent_for(silence), now)
         elif lane.batch and now >= lane.sent + silence and all(query.abandoned for query in lane.batch):
+            self._queue_of(lane.batch[0]).note_answer(now, lane.batch[0])  # The answer takes at least this long.
             self._close(lane)  # nobody waits for the answer, which may never end
 
-    def _on_frame(self, lane: _Lane, kind: int, body: bytes) -> None:
+    def _on_frame(self, lane: _Lane, kind: int, body: bytes, now: float) -> None:
         if kind == _DATA and not lane.batch[0].abandoned:
             lane.answer.write(body)
         elif kind == _CUT:
-            self._put_back([lane.batch.pop() for _ in range(len(lane.batch) - 1)])
+            self._put_back(lane.cut(now))
         elif kind in (_END, _REFUSAL):
             query = lane.batch.popleft()
             if kind == _END:
+                if not lane.batch:
+                    lane.last_took = now - lane.sent
+                    self._queue_of(query).note_answer(now, query)
                 self._complete(query, Answer(lane.answer.getvalue(), Position(lane.history, *unpack_from("<QI", body))))
             elif body[0] == UNAVAILABLE:
                 query.long = True
@@ -227,8 +245,9 @@ class Querying(Connecting):
             if not lane.batch and lane.link.place == failed.link.place:
                 self._close(lane)
 
-    def query(self, data: Bytes) -> Operation[Answer]:
-        query = _Query(to_bytes(data), time.monotonic())
+    def query(self, data: Bytes, timeout: float | None) -> Operation[Answer]:
+        """Returns the answer to a query. timeout is that of a Ticket."""
+        query = _Query(time.monotonic(), timeout, data=to_bytes(data))
         if len(query.data) > _MAX_QUERY:
             raise ValueError(f"a query has {len(query.data)} bytes, and can have {_MAX_QUERY}")
         if self.error:
@@ -236,14 +255,12 @@ class Querying(Connecting):
         self.wake()
         self.deadline = 0.0
         try:
-            self._waiting[query] = None
+            self._waiting.push(query, sum(len(lane.batch) for lane in self._lanes))
             yield from self.until(id(query), lambda: query.outcome, "the query is unanswered")
         finally:
             if not query.outcome:
                 query.abandoned = True
-                self._waiting.pop(query, None)
-                self._waiting_long.pop(query, None)
-                self._gave_up = time.monotonic()
+                self._queue_of(query).leave(time.monotonic(), query)
         if isinstance(query.outcome, Error):
             raise query.outcome
         assert query.outcome

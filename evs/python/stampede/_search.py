@@ -94,6 +94,7 @@ class Origin:
     not_before: float = -math.inf  # earliest time for the next turn of the first address
     refused_since: float = math.inf  # time since which every round was refused
     refused_at: float = -math.inf  # time at which a round was last refused
+    known: dict[int, list[str]] = field(default_factory=dict)  # the last IP addresses of each address with a name
 
     def arrange(self, hosts: list[str]) -> list[str]:
         """Orders the IP addresses of a name. They begin at the place or after it, and the IP versions alternate."""
@@ -256,6 +257,7 @@ class Search:
         self._remove(attempt)
         hosts = [] if lookup.exception() else lookup.result()
         self._turns[attempt.place.address].hosts = self._origin.arrange(hosts)
+        self._origin.known[attempt.place.address] = hosts
         self.failures.keep_only(attempt.place.address, hosts)
         if error := lookup.exception():
             self.failures.note(attempt.place, Failure(FAILED, f"the lookup of the name has failed: {error}"), now)
@@ -316,6 +318,8 @@ class Search:
         elif not any(a.place == (address, host) for a in self._attempts):
             self._attempts.append(_Attempt(Place(address, host), _look_up(host, port), now))
             self.deadline = now
+        else:  # The last lookup is overdue, and the resolver takes seconds to repeat a lost query.
+            self._turns[address].hosts = self._origin.arrange(self._origin.known.get(address, []))
 
     def _continue_turn(self, address: int, now: float) -> None:
         """Tries the next IP address, if that is due."""

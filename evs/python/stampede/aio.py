@@ -142,7 +142,7 @@ class Reader(_Resource):
         self._driver = LoopDriver(self._querying, timeout)
 
     async def query(self, query: Bytes, timeout: float | None = None) -> Answer:
-        return await self._driver.run(self._querying.query(query), timeout)
+        return await self._driver.run(self._querying.query(query, timeout), timeout)
 
 
 class Follower(_Resource):

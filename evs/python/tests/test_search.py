@@ -94,6 +94,12 @@ class Searching(unittest.TestCase):
         self.assertEqual(world.most_attempts, 6)
         self.check(fixed(*[FROZEN] * 8, GOOD), "127.0.0.9", 2.4)
 
+    def test_a_slow_lookup_falls_back_to_the_last_addresses(self):
+        origin = _search.Origin()
+        World(["name"], lambda *_: GOOD, {"name": (0, hosts(2))}, origin)
+        origin.failed = True
+        self.check(World(["name"], lambda *_: GOOD, {"name": (5, hosts(2))}, origin), "127.0.0.2", 0.3)
+
     def test_waiting_handshakes_are_seldom_repeated(self):
         world = fixed(FROZEN, FROZEN, FROZEN, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         self.assertLessEqual(sum(at < 5 for at, _ in world.dials), 7)

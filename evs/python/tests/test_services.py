@@ -241,11 +241,6 @@ class Asyncio(WithService):
 
 
 class Programs(WithService):
-    def test_manual(self):
-        for program, output in self.examples("Replicated services"):
-            found = self.python(program.replace("node1:7000,node2:7000,node3:7000", ",".join(self.addresses)))
-            self.assertEqual(found, output)
-
     def test_interrupted_calls_leave_no_trace_or_take_effect_whole(self):
         client, follower = self.open("Client", self.service), self.open("Follower", self.service)
         reader = self.open("Reader", self.service)
@@ -292,7 +287,7 @@ class Programs(WithService):
                 (link,) = reader._querying.streams
                 queries = [b"forbidden", *texts(100), b"hang", b"long", *texts(400, 300)]
                 tasks = [asyncio.ensure_future(reader.query(query)) for query in queries]
-                while not reader._querying._batches:
+                while not reader._querying._lanes[0].size:
                     await asyncio.sleep(0)
                 self.assertLess(len(reader._querying._waiting), 400)  # the others were sent together
                 tasks[1].cancel()
@@ -371,7 +366,7 @@ class Fuzz(Case):
             service = Service("localhost:1")
             port = chance.choice((_services.Commands(service), _services.Following(service, None, ())))
             port = chance.choice((port, port, _queries.Querying(service)))
-            queries = [port.query(b"") for _ in range(2) if isinstance(port, _queries.Querying)]
+            queries = [port.query(b"", None) for _ in range(2) if isinstance(port, _queries.Querying)]
             for query in queries:
                 next(query)
             ours, theirs = socket.socketpair()

@@ -11,7 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from unittest.mock import patch
 
-from stampede import Connection, DeadlineError, Service, _services, aio
+from stampede import Client, Connection, DeadlineError, NotSentError, Service, _services, aio
 from support import LONG, Case
 
 
@@ -120,6 +120,47 @@ class Cancellation(Case):
             for thread in set(threading.enumerate()) - before:
                 thread.join()
         self.assertIn("could not be written", logs.output[0])
+
+
+class FullWindow(Case):
+    def test_a_timeout_says_whether_the_call_was_sent(self) -> None:
+        async def check(call: Callable[[bytes, float], Awaitable[bytes]]) -> None:
+            with self.assertRaises(DeadlineError) as raised:
+                await call(b"", 0)
+            self.assertIsInstance(raised.exception, NotSentError)
+            while isinstance(raised.exception, NotSentError):  # On a busy machine, a call can expire at once.
+                with self.assertRaises(DeadlineError) as raised:
+                    await call(b"ignore", 0.01)
+            self.assertIn("command 1 ", str(raised.exception))
+            with patch.object(_services, "_WINDOW", 1), self.assertRaises(NotSentError):
+                await call(b"", 0.01)
+
+        async def main() -> None:
+            async with mock_service() as service:
+                client = await aio.Client(service, timeout=LONG)
+                blocking = await asyncio.to_thread(Client, service, timeout=LONG)
+                try:
+                    await check(client.call)
+                    await check(lambda *args: asyncio.to_thread(blocking.call, *args))
+                finally:
+                    with suppress(DeadlineError):
+                        await client.close(0)
+                    with suppress(DeadlineError):
+                        blocking.close(0)
+
+        asyncio.run(main())
+
+    def test_submit_does_not_overtake_calls_that_wait_for_room(self) -> None:
+        async def main() -> None:
+            async with mock_service() as service, aio.Client(service, timeout=LONG) as client:
+                first = await client.submit(b"")
+                calls = asyncio.gather(*(client.call(b"") for _ in range(40)))
+                await first.result()
+                self.assertEqual((await client.submit(b"")).number, 42)
+                await calls
+
+        with patch.object(_services, "_WINDOW", 1):
+            asyncio.run(main())
 
 
 class Growth(Case):
