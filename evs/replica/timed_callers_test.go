@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"stampede/evs/replica/client"
 	"stampede/internal/testkit/testenv"
@@ -27,6 +28,7 @@ type history struct {
 }
 
 type commandRecord struct {
+	began time.Time
 	after uint64 // history.revealed when the command was given
 	count uint64 // 0 until the command is applied
 	void  bool   // whether the caller was told that the command has no effect
@@ -35,15 +37,22 @@ type commandRecord struct {
 // require reports only the first violation, because the later ones usually follow from it.
 func (h *history) require(ok bool, format string, args ...any) {
 	if !ok && !h.t.Failed() {
-		h.t.Errorf("not linearizable: "+format, args...)
+		h.t.Errorf("a promise is broken: "+format, args...)
 	}
 }
 
 func (h *history) newCommand() []byte {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.commands = append(h.commands, commandRecord{after: h.revealed})
+	h.commands = append(h.commands, commandRecord{began: time.Now(), after: h.revealed})
 	return binary.LittleEndian.AppendUint64(nil, uint64(len(h.commands)-1))
+}
+
+// recordOf returns what is known about a command so far.
+func (h *history) recordOf(command []byte) commandRecord {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.commands[binary.LittleEndian.Uint64(command)]
 }
 
 func (h *history) noteApplied(command, count uint64) {

@@ -35,6 +35,8 @@ type timedService struct {
 	hosts   []*timedHost
 	history history
 	running sync.WaitGroup
+
+	prepare func(*timedProgram) (*evs.Handle, Machine) // returns what a program gives to Open
 }
 
 // timedHost outlasts the crashes of its replica. Its times are in ns.
@@ -59,13 +61,22 @@ type timedProgram struct {
 
 // withTimedService runs f with a service on n hosts that has answered a command at each. The first hosts vote.
 func withTimedService(t *testing.T, c *evstest.Cluster, n, voters int, f func(*timedService)) {
+	s := &timedService{T: t, cluster: c}
+	s.prepare = func(p *timedProgram) (*evs.Handle, Machine) { return c.Handle(p.host.id), p }
+	s.serve(n, voters, func() { f(s) })
+}
+
+// serve starts the hosts, runs f, and ends them.
+func (s *timedService) serve(n, voters int, f func()) {
+	t := s.T
 	dir, err := os.MkdirTemp("/dev/shm", "replica-test") // A real sync would take most of the test's time.
 	if err != nil {
 		dir = t.TempDir()
 	}
 	defer os.RemoveAll(dir)
 	ctx, cancel := context.WithCancel(t.Context())
-	s := &timedService{T: t, ctx: ctx, cluster: c, history: history{t: t}}
+	s.ctx = ctx
+	s.history.t = t
 	s.options = Options{Name: "timed", Dir: dir, MinVersion: 1, MaxVersion: 1, Logger: slog.New(slog.DiscardHandler)}
 	defer func() {
 		cancel()
@@ -84,7 +95,7 @@ func withTimedService(t *testing.T, c *evstest.Cluster, n, voters int, f func(*t
 		testenv.Must(t, s.do(h)(ctx))
 	}
 	s.options.Voters = nil
-	f(s)
+	f()
 }
 
 func (s *timedService) dirOf(h *timedHost) string { return fmt.Sprint(s.options.Dir, "/", h.id) }
@@ -94,7 +105,8 @@ func (s *timedService) start(h *timedHost) {
 	p.power, p.cutPower = context.WithCancel(s.ctx)
 	o := s.options
 	o.Dir = s.dirOf(h)
-	r, err := Open(s.ctx, s.cluster.Handle(h.id), p, o)
+	handle, m := s.prepare(p)
+	r, err := Open(s.ctx, handle, m, o)
 	testenv.Must(s.T, err)
 	p.replica = r
 	p.dial = r.DialWith(s.T, p.access)
