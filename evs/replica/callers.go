@@ -21,6 +21,9 @@ type callers struct {
 	ended   ended
 	waking  atomic.Int64 // number of answered calls that have not returned yet, and for which their lane is held
 
+	// openReads is the cohort of the batch of reads that is not submitted yet, or nil. It changes only under the driver's lock.
+	openReads atomic.Pointer[cohort]
+
 	// The driver's lock guards the rest.
 	budget     *admission.Budget
 	queue      admission.Queue[*call] // calls that are in no batch yet
@@ -45,7 +48,8 @@ type (
 type content struct {
 	// For calls:
 	calls   []*call
-	waiting int // number of them whose callers still wait
+	waiting int     // number of them whose callers still wait
+	cohort  *cohort // the callers who wait together; nil in a short batch
 
 	// For a Stream and for a pipeline:
 	body    replication.Batch // encoded commands; nil once they are submitted
@@ -62,6 +66,14 @@ type content struct {
 	err      error
 }
 
+// pending returns how many callers wait for a batch of calls.
+func (b *content) pending() int {
+	if b.cohort == nil {
+		return b.waiting
+	}
+	return b.waiting + int(b.cohort.readers.Load())
+}
+
 // call is a call of Do, DoAs, NewClient or Read.
 type call struct {
 	command        []byte
@@ -72,7 +84,8 @@ type call struct {
 
 	ticket admission.Ticket[*call]
 	batch  *batch
-	done   chan struct{} // gets one value when the call has its result or error
+	done   chan struct{} // gets one value when the call has its result or error, unless it is in a cohort
+	cohort *cohort
 	result []byte
 	err    error
 	copies replication.Slab[byte] // memory for the results that this value returns in successive calls
@@ -91,6 +104,16 @@ const (
 	retireSession
 	read
 )
+
+// isAnswered reports whether the call has its result or error, and empties done. The caller holds the driver's lock.
+func (c *call) isAnswered() bool {
+	select {
+	case <-c.done:
+		return true
+	default:
+		return c.cohort != nil && c.cohort.answered.Load()
+	}
+}
 
 // size returns the room that a call takes in its batch.
 func (c *call) size() int { return len(c.command) + replication.CommandOverhead }
@@ -123,7 +146,7 @@ func (l *callers) checkLength(command []byte) error {
 // pending returns how many commands and reads wait for an answer.
 func (l *callers) pending() (n int) {
 	for _, b := range slices.Concat(l.commands.Waiting(), l.singles.Waiting(), l.reads.Waiting()) {
-		n += b.Count()
+		n += b.Data.pending()
 	}
 	for b := range l.batches.UnderWay() {
 		if b.Kind() == batching.Client {
@@ -133,7 +156,7 @@ func (l *callers) pending() (n int) {
 		}
 	}
 	for b := range l.questions.UnderWay() {
-		n += b.Data.waiting
+		n += b.Data.pending()
 	}
 	return n + l.unanswered + l.queue.Len()
 }
@@ -237,6 +260,7 @@ func (l *callers) submitCalls(core *replication.Core, now int64, b *batch) (seri
 	first := b.Data.calls[0]
 	switch first.kind {
 	case read:
+		l.openReads.Store(nil) // The replies to this question may lack commands that a later read must see.
 		return core.Read(now)
 	case newClient:
 		return core.SubmitNewClient(now)
@@ -247,7 +271,7 @@ func (l *callers) submitCalls(core *replication.Core, now int64, b *batch) (seri
 	case retireSession:
 		return core.SubmitRetire(now, *first.session)
 	}
-	splitCalls(b)
+	l.splitCalls(b)
 	body := l.newBody(b.Bytes())
 	for _, c := range b.Data.calls {
 		body, c.command = body.Append(c.command), nil
@@ -283,7 +307,8 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 			}
 		default:
 			l.holdFor(now, &b.Data)
-			l.answerCalls(now, b.Data.calls, a)
+			l.setResults(now, b.Data.calls, a)
+			l.finishBatch(a.Err, &b.Data)
 			clear(b.Data.calls)
 			l.list = b.Data.calls[:0]
 			b.Recycle()
@@ -300,7 +325,8 @@ func (l *callers) countResults(n int, latency int64) {
 	l.ended.commands.Add(uint64(n))
 }
 
-func (l *callers) answerCalls(now int64, calls []*call, a *replication.Answer) {
+// setResults gives the calls of a batch their results.
+func (l *callers) setResults(now int64, calls []*call, a *replication.Answer) {
 	l.queue.NoteAnswer(now, &calls[len(calls)-1].ticket)
 	for i, c := range calls {
 		l.times.Record(now - c.ticket.Began)
@@ -313,24 +339,34 @@ func (l *callers) answerCalls(now int64, calls []*call, a *replication.Answer) {
 		case i < len(a.Results):
 			c.result = a.Results[i]
 		}
-		l.finish(a.Err, c)
 	}
 }
 
-// finish lets calls return.
+// finishBatch lets all callers of a batch return.
+func (l *callers) finishBatch(err error, b *content) {
+	l.finish(err, b.calls...)
+	if b.cohort != nil {
+		l.openReads.CompareAndSwap(b.cohort, nil)
+		b.cohort.answer(err)
+	}
+}
+
+// finish gives calls their error, and wakes those that are in no cohort.
 func (l *callers) finish(err error, calls ...*call) {
 	for _, c := range calls {
 		if c.err = err; l.waiter != nil {
 			l.waiter.noteAnswer(c)
 		}
-		c.done <- struct{}{}
+		if c.cohort == nil {
+			c.done <- struct{}{}
+		}
 	}
 }
 
 // ready lets a batch of reads go on.
 func (l *callers) ready(id uint64) {
 	if b := l.questions.Take(id); b != nil {
-		l.finish(nil, b.Data.calls...)
+		l.finishBatch(nil, &b.Data)
 		b.Recycle()
 	}
 }
@@ -347,7 +383,7 @@ func (l *callers) giveUp(core *replication.Core, cause, refusal error) {
 		case b.Serial() != 0:
 			l.batches.Take(b.Serial())
 			// The cause is not wrapped, because ErrClosed and ErrNoQuorum mean that there is no effect.
-			l.finish(fmt.Errorf("%w: %v", ErrUnknown, cause), b.Data.calls...)
+			l.finishBatch(fmt.Errorf("%w: %v", ErrUnknown, cause), &b.Data)
 			core.Abandon(b.Serial())
 		}
 	}
@@ -365,7 +401,7 @@ func (l *callers) abort(core *replication.Core, cause error) {
 // refuse ends the calls whose commands were not submitted, and the reads.
 func (l *callers) refuse(err error) {
 	for _, b := range slices.Concat(l.commands.Clear(), l.singles.Clear(), l.reads.Clear()) {
-		l.finish(err, b.Data.calls...)
+		l.finishBatch(err, &b.Data)
 	}
 	l.finish(err, l.queue.Clear()...)
 	l.endReads(err)
@@ -375,6 +411,6 @@ func (l *callers) refuse(err error) {
 func (l *callers) endReads(err error) {
 	for b := range l.questions.UnderWay() {
 		l.questions.Take(b.Serial())
-		l.finish(err, b.Data.calls...)
+		l.finishBatch(err, &b.Data)
 	}
 }

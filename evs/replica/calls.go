@@ -86,7 +86,7 @@ var errReadAgain = errors.New("replica: the state is being replaced")
 // read is Read without its counters.
 func (r *Replica) read(ctx context.Context, f func()) error {
 	for {
-		_, err := r.driver.await(ctx, call{kind: read})
+		err := r.driver.awaitRead(ctx)
 		if err == nil {
 			err = r.machine.read(f)
 		}

@@ -1,11 +1,20 @@
 package batching
 
+import (
+	"cmp"
+	"slices"
+)
+
 // Callers that get their results often give the next commands at once. The first of these would get a batch of its
 // own, and all others would wait for its fsync as well as theirs. So on disk a lane is held while its source takes the
 // results of a batch: only full batches are submitted.
 
 // holdTime is how long a lane is held if its source is slow to take the results.
 const holdTime = 1_000_000
+
+// wakeTime is how long a lane of the kind Calls is held for each caller, if that is more than holdTime. A thousand
+// goroutines do not all run within holdTime.
+const wakeTime = 10_000
 
 // Hold is called before the given number of results is handed to a source that waits for them. It reports whether the
 // lane is held, in which case the source calls Release when it has taken them.
@@ -17,7 +26,11 @@ func (l *Lane[T]) Hold(now int64, results int) bool {
 	s.advance(now)
 	if !l.Held() {
 		l.heldUntil = s.now + holdTime
-		s.holds = append(s.holds, l)
+		if l.kind == Calls {
+			l.heldUntil = max(l.heldUntil, s.now+int64(results)*wakeTime)
+		}
+		i, _ := slices.BinarySearchFunc(s.holds, l.heldUntil+1, func(h *Lane[T], t int64) int { return cmp.Compare(h.heldUntil, t) })
+		s.holds = slices.Insert(s.holds, i, l)
 		l.update()
 	}
 	return true

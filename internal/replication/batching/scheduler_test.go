@@ -204,6 +204,8 @@ func TestHoldCollectsTheNextCommandsOfAnsweredCallers(t *testing.T) {
 			{name: "callers are waking up", results: 3, held: true},
 			{name: "all have returned", results: 3, then: func(_ *rig, l *Lane[string]) { l.Release() }},
 			{name: "they are slow", results: 3, then: func(r *rig, _ *Lane[string]) { r.now += holdTime }},
+			{name: "many need longer", results: 1000, then: func(r *rig, _ *Lane[string]) { r.now += 9 * ms }, held: kind == Calls},
+			{name: "many are slow", results: 1000, then: func(r *rig, _ *Lane[string]) { r.now += 10 * ms }},
 			{name: "a lone caller", results: 1},
 			{name: "no disk", results: 3, memory: true},
 			{name: "a full batch", results: 3, size: BatchBytes},
@@ -238,6 +240,16 @@ func TestOnlyHeldCommandsOfAStreamNeedATimer(t *testing.T) {
 	if got := r.Deadline(); got != deadline {
 		t.Errorf("the deadline is %d, want %d", got, deadline)
 	}
+}
+
+func TestLongHoldOfCallersDoesNotProlongThatOfAStream(t *testing.T) {
+	r := newRig(t, true)
+	r.NewLane(Calls).Hold(r.now, 1000)
+	stream := r.NewLane(Stream)
+	stream.Hold(r.now, 2)
+	r.add(stream, 1, 64)
+	r.now += holdTime
+	r.want(Stepped, 1, None)
 }
 
 func TestAfterAHoldOnlyAStreamSubmitsBesideAnotherBatch(t *testing.T) {
