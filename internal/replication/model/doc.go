@@ -1,0 +1,28 @@
+// Package model is the specification of the replicated log, as a state machine that tests can search. Read model.go
+// beside docs/replication.md, and then invariants.go. The package shares no code with package replication, and only
+// tests import it.
+//
+//	rule      step or function
+//	1, 3–5    Exchange
+//	2         Crash
+//	6, 7      Open
+//	8, 9      Adopt, Append
+//	10        OrderCommand
+//	11        Sync, Durable, commit
+//	12        CatchUp
+//	14        Read
+//	15        LoseDisk
+//	16        OrderChange, Durable
+//
+// A step that the rules do not allow returns false, and changes nothing. No step has to happen, so a replica
+// that is slow, cut off or stopped needs no step of its own.
+//
+// The model has no messages, and one epoch at a time. Real epochs overlap: a replica may go on in epoch 4 while others
+// have opened epoch 5. But it hears nothing of epoch 5, and they hear nothing more of epoch 4, so its steps could as
+// well have come first. For the same reason a restart can wait until the end of its epoch. Two checks support this.
+// The invariant ErrOverlap requires that each exchange hears of the last epoch. And TestExplorerFindsNoViolation in
+// package replication sorts the runs of real replicas in this way, and requires that they are steps of the model.
+//
+// A snapshot is just the committed entries that it replaces. Commands have no content, so rule 13 is left out, as are
+// the bootstrap, timeouts, the turns of rule 16, and the rules from 17 on. docs/testing.md has the bounds of the search.
+package model
