@@ -102,8 +102,8 @@ func long(t *testing.T) {
 	}
 }
 
-// caughtByTest reports whether a test that is known to fail with the mutant does.
-func (m *mutant) caughtByTest(t *testing.T, programs *testPrograms) bool {
+// caughtByTest reports whether a test that is known to fail with the mutant does. Each of them must.
+func (m *mutant) caughtByTest(t *testing.T, programs *testPrograms) (caught bool) {
 	for _, c := range m.known {
 		if c.test == "" {
 			continue
@@ -112,11 +112,12 @@ func (m *mutant) caughtByTest(t *testing.T, programs *testPrograms) bool {
 		testenv.Must(t, err)
 		if failed && bytes.Contains(out, []byte("--- FAIL: "+c.test)) {
 			t.Logf("caught by %s of %s", c.test, c.pkg)
-			return true
+			caught = true
+			continue
 		}
 		t.Errorf("%s of %s does not fail:\n%s", c.test, c.pkg, out)
 	}
-	return false
+	return caught
 }
 
 // caughtByKnown reports whether a world that is known to fail with the mutant does.
