@@ -294,3 +294,32 @@ func TestGuaranteesOfReplicasAreNotRaised(t *testing.T) {
 		}
 	})
 }
+
+func TestOneOfSimultaneousReplicasServes(t *testing.T) {
+	withEachBackend(t, func(t *testing.T, open handleOpener) {
+		options := []evs.HandleOptions{{}, {AllGroups: true}, {GroupChanges: true}}
+		results := make(chan error)
+		for _, o := range options {
+			h := open(o)
+			go func() {
+				kv, err := replica.Open(testContext(t), h, nothing{}, kvOptions(t))
+				if err == nil {
+					t.Cleanup(func() { kv.Close() })
+					_, err = kv.Do(testContext(t), nil)
+				}
+				results <- err
+			}()
+		}
+		serving := 0
+		for range options {
+			if err := <-results; err == nil {
+				serving++
+			} else if !strings.Contains(err.Error(), "must end first") {
+				t.Errorf("a replica has ended with %v", err)
+			}
+		}
+		if serving != 1 {
+			t.Errorf("%d replicas serve, want 1", serving)
+		}
+	})
+}
