@@ -29,6 +29,34 @@
 // evs/replica gives both a network, a disk and goroutines, and package batching decides when it submits commands.
 // invariants.go states what holds after each Take.
 //
+// The table leads from the rules in docs/replication.md to the code. Each mutant breaks its rule, to show that the tests
+// notice; it has the prefix "replica-" in internal/sim/mutants/rules. Package model has the same rules as steps.
+//
+//	rule  subject               function                         mutant
+//	1     an exchange begins    Core.begin, exchange.tellState   state-from-disk
+//	2     start of a program    New, Core.Regular                joins-half-an-exchange
+//	3     end of the exchange   exchange.onState                 takes-states-of-any-exchange
+//	4     base                  states.base                      longest-log
+//	      number of the epoch   exchange.promise                 promise-not-above-call
+//	5     quorum                decide, states.haveQuorum        old-voters-decide
+//	      abandoned change      states.committedInBase           takes-any-log-for-the-base
+//	      bootstrap             states.bootstrap                 founds-by-majority
+//	6     Promise               exchange.tellPromise             promises-before-sync
+//	7     the epoch opens       exchange.onPromise               opens-with-one-promise
+//	      prolonged exchange    round.endsForOldReleases         never-prolongs
+//	8     adoption              epoch.open, epoch.adopt          matches-by-length
+//	9     catching up           epoch.want, epoch.onPiece        cuts-first
+//	10    commands              epoch.onCommand                  takes-commands-of-any-epoch
+//	11    Durable               epoch.tellDurable                accepts-without-open
+//	      commit                epoch.commit                     commits-by-half
+//	      inherited change      epoch.openIsDurable              commits-inherited-change
+//	12    committed entries     epoch.keepCommitted              committed-cuts-the-rest
+//	13    deduplication         program.once, Sessions.once      applies-twice
+//	14    reads                 requests.answerReads             reads-before-its-voters
+//	15    lost disks            states.haveQuorum                forgot-and-counts
+//	16    sets of voters        ledger.acceptable                accepts-beyond-a-change
+//	      turns                 changes.advance                  changes-out-of-turn
+//
 // Versions need no new kinds of entries, and version 0 keeps its formats and checksums. They add:
 //
 //	note (time, fence, Switch, session)    after the commands of a batch, behind the length 2³² − 1; see note.go
