@@ -10,7 +10,8 @@ import (
 //
 // A cohort ends once, under the driver's lock: it is answered, or it is dissolved because its batch is split or withdrawn.
 type cohort struct {
-	ended    chan struct{} // closed soon after the end
+	end      chan struct{} // closed at the end; only wakeMembers waits for it
+	ended    chan struct{} // closed soon afterwards
 	answered atomic.Bool
 	err      error        // error of the answer; valid once answered is set
 	readers  atomic.Int64 // number of waiting reads that have joined without a call: see driver.awaitRead
@@ -18,8 +19,7 @@ type cohort struct {
 	// Callers often share a context, and a select would make them contend for its channel. So those whose context has
 	// the channel sharedDone wait only for endedOrDone, which is closed with it or with ended.
 	sharedDone  <-chan struct{}
-	endedOrDone <-chan struct{}
-	cancel      context.CancelFunc
+	endedOrDone chan struct{}
 }
 
 // The first calls of a batch wait on their own channels, so that short batches allocate nothing. For reads, a cohort
@@ -29,10 +29,23 @@ const (
 	soloReads    = 1
 )
 
-// newCohort returns a cohort whose first member has the context ctx.
-func newCohort(ctx context.Context) *cohort {
-	either, cancel := context.WithCancel(ctx)
-	return &cohort{ended: make(chan struct{}), sharedDone: ctx.Done(), endedOrDone: either.Done(), cancel: cancel}
+// newCohort returns a cohort whose first member's context has the channel done. It keeps no context, because servers may
+// reuse one after its call has returned.
+func newCohort(done <-chan struct{}) *cohort {
+	g := &cohort{end: make(chan struct{}), ended: make(chan struct{}), sharedDone: done, endedOrDone: make(chan struct{})}
+	go g.wakeMembers()
+	return g
+}
+
+// wakeMembers has a goroutine of its own, because the members soon need the lock under which the cohort ends.
+func (g *cohort) wakeMembers() {
+	select {
+	case <-g.end:
+	case <-g.sharedDone:
+	}
+	close(g.endedOrDone)
+	<-g.end
+	close(g.ended)
 }
 
 // wait blocks until the cohort or ctx ends, and reports whether the cohort is answered.
@@ -52,15 +65,7 @@ func (g *cohort) wait(ctx context.Context) bool {
 func (g *cohort) answer(err error) {
 	g.err = err
 	g.answered.Store(true)
-	g.wake()
-}
-
-// wake wakes the members from another goroutine, because they soon need the lock that the present one holds.
-func (g *cohort) wake() {
-	go func() {
-		g.cancel()
-		close(g.ended)
-	}()
+	close(g.end)
 }
 
 // enlist adds a call that was just accepted to the cohort of its batch, and returns that. It returns nil if the call is to
@@ -75,7 +80,7 @@ func (l *callers) enlist(ctx context.Context, c *call) *cohort {
 		return nil
 	}
 	if b.Data.cohort == nil {
-		b.Data.cohort = newCohort(ctx)
+		b.Data.cohort = newCohort(ctx.Done())
 		if c.kind == read && l.waiter == nil { // With Options.Spin, each caller needs the lock for driver.wakeSpinner.
 			l.openReads.Store(b.Data.cohort)
 		}
@@ -93,6 +98,6 @@ func (l *callers) dissolve(b *content) {
 		c.cohort = nil
 	}
 	l.openReads.CompareAndSwap(b.cohort, nil)
-	b.cohort.wake()
+	close(b.cohort.end)
 	b.cohort = nil
 }
