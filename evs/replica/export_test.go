@@ -77,3 +77,6 @@ func (r *Replica) DialWith(t *testing.T, allow func(net.Conn) Access) func(conte
 		return near, nil
 	}
 }
+
+// SuspectFiles makes the replica check its files after some seconds.
+func (r *Replica) SuspectFiles() { notify(r.store.suspect) }

@@ -1,7 +1,10 @@
+//go:build !exported
+
 package replica_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"os"
@@ -35,6 +38,11 @@ func damageFirstLog(t *testing.T, dir string, damage func([]byte) []byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+func flipEarlyCommand(log []byte) []byte {
+	log[bytes.Index(log, []byte("command 20."))] ^= 1
+	return log
 }
 
 func TestDamagedEndOfTheLogIsNoticedAfterACleanStop(t *testing.T) {
@@ -72,10 +80,7 @@ func TestRepairedLogPassesTheNextStart(t *testing.T) {
 				countA(t, r, "1")
 				doNumbered(t, r, 1000)
 				time.Sleep(time.Second)
-				damageFirstLog(t, o.Dir, func(b []byte) []byte {
-					b[bytes.Index(b, []byte("command 20."))] ^= 1
-					return b
-				})
+				damageFirstLog(t, o.Dir, flipEarlyCommand)
 				if finder == "new replica" {
 					defer openAt(t, c, 2, replica.Options{}).Close()
 					time.Sleep(5 * time.Second)
@@ -91,4 +96,42 @@ func TestRepairedLogPassesTheNextStart(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Replica 1 finds damage while it is cut off with uncommitted entries. The others continue with a shorter log.
+func TestRepairEndsAlthoughTheLogIsCut(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		dir := t.TempDir()
+		var rs [4]*replica.Replica
+		start := func(list ids) {
+			for _, id := range list {
+				r := openAt(t, c, id, replica.Options{Dir: fmt.Sprint(dir, "/", id), Voters: ids{1, 2, 3}})
+				t.Cleanup(func() { r.Close() })
+				rs[id] = r
+			}
+		}
+		start(ids{1, 2, 3})
+		doNumbered(t, rs[1], 500)
+		rs[2].Close()
+		rs[3].Close()
+		for range 20 {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Millisecond)
+			rs[1].NewClient(ctx)
+			cancel()
+		}
+		c.Partition(1)
+		time.Sleep(time.Second)
+		damageFirstLog(t, dir+"/1", flipEarlyCommand)
+		rs[1].SuspectFiles()
+		start(ids{2, 3})
+		time.Sleep(11 * time.Second)
+		if long, short := rs[1].Status().Last, rs[2].Status().Last; long < short+10 {
+			t.Fatalf("the logs have %d and %d entries, so too few would be cut", long, short)
+		}
+		c.Heal()
+		time.Sleep(10 * time.Second)
+		rs[1].Close()
+		start(ids{1})
+		countA(t, rs[1], "1")
+	})
 }
