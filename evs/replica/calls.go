@@ -20,7 +20,7 @@ import (
 // one that was given together with it.
 //
 // If commands arrive faster than the Machine applies them, they wait at this replica, where they have no effect if ctx ends.
-// While callers keep giving up, later calls may go before one that would be answered too late.
+// Once answers take longer than their callers wait, later calls may go before one that would be answered too late.
 //
 // Do does not keep the command. The result is the caller's; a short one shares 4 KiB of memory with other results.
 // To keep many commands in flight from one goroutine, use a [Stream].

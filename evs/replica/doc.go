@@ -64,6 +64,13 @@
 //
 // An error of the service itself, such as "no such account", is a result: Apply returns it as bytes.
 //
+// # Overload
+//
+// If commands arrive faster than the Machine applies them, they wait at their replica, and a caller who gives up there
+// costs nothing. So give Do a deadline. Calls keep their order until an answer comes too late. Then those that can still
+// be answered in time go first, until no call waits. [Status.Overloaded] shows a lasting overload. Reads are not held
+// back, so limit costly ones yourself.
+//
 // # When something fails
 //
 //   - A program or machine crashes: the others go on after evs.Config.FailureTimeout, 300 ms by default. After a restart the
