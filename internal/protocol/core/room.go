@@ -27,8 +27,8 @@ type Room struct {
 	longest       int    // length of the longest message that is queued or promised; 0 once it is sent
 	longestNumber uint64 // number of that message
 
-	claims       []claim // oldest first
-	granted      int     // number of claims that are granted; these are the oldest
+	claims       []claim // the granted ones, and then the others, oldest first
+	granted      int     // number of claims that are granted
 	grantedBytes int
 }
 
@@ -47,6 +47,8 @@ const (
 	claimTimeout = 1_000_000_000
 	// minClass is the smallest size class. It limits the number of granted claims.
 	minClass = 256
+	// shortBudget is the part of the claims' budget that even the longest message does not need.
+	shortBudget = batch.ChunkBytes
 )
 
 // classOf returns the size class of a message: the next power of two above its length.
@@ -56,7 +58,7 @@ func classOf(size int) uint32 { return max(uint32(1)<<bits.Len(uint(size)), minC
 func packed(size int) int { return size + size/8 }
 
 // claimBudget returns the bytes of all granted claims together: one longest message, and some short ones.
-func claimBudget(maxMessage int) int { return maxMessage + batch.ChunkBytes }
+func claimBudget(maxMessage int) int { return maxMessage + shortBudget }
 
 // QueueCapacity returns the batch.PackerConfig.QueueBytes of a queue that holds all that a Room admits.
 func QueueCapacity(limit, maxMessage int) int {
@@ -135,9 +137,34 @@ func (r *Room) Update(now int64) {
 		}
 		abandoned := slices.IndexFunc(r.claims[:r.granted], func(c claim) bool { return now-c.triedAt > claimTimeout })
 		if abandoned < 0 {
+			r.grantShort()
 			return
 		}
 		r.remove(abandoned)
+	}
+}
+
+// grantShort lets short claims pass one that waits for the budget, which can take claimTimeout. Together they stay
+// within shortBudget, so they cannot starve it.
+func (r *Room) grantShort() {
+	left := shortBudget
+	for i := range r.granted {
+		if size := r.claimBytes(i); size <= shortBudget {
+			left -= size
+		}
+	}
+	left = min(left, claimBudget(r.maxMessage)-r.grantedBytes)
+	for i := r.granted; i < len(r.claims); i++ {
+		size := r.claimBytes(i)
+		if size > left {
+			continue
+		}
+		passing := r.claims[i]
+		copy(r.claims[r.granted+1:], r.claims[r.granted:i])
+		r.claims[r.granted] = passing
+		r.granted++
+		r.grantedBytes += size
+		left -= size
 	}
 }
 

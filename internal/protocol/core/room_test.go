@@ -68,3 +68,24 @@ func TestAbandonedClaimGivesWay(t *testing.T) {
 		t.Error("the third claim waits for a sender that is gone")
 	}
 }
+
+func TestShortClaimsPassALongOneWithoutTakingItsRoom(t *testing.T) {
+	_, r := newRoom(t)
+	var abandoned, long Claimant
+	r.Claim(0, &abandoned, roomMessage/4)
+	r.Claim(0, &long, roomMessage)
+	short := make([]Claimant, 200)
+	for i := range short {
+		r.Claim(0, &short[i], 1000)
+	}
+	r.Update(0)
+	if !r.Claim(0, &short[0], 1000) {
+		t.Error("a short claim waits for an abandoned long one")
+	}
+	r.Update(0)
+	r.Forget(&abandoned)
+	r.Update(0)
+	if !r.Claim(0, &long, roomMessage) {
+		t.Error("later short claims have taken the room of the long one")
+	}
+}
