@@ -104,3 +104,13 @@ func TestReaderKeepsAnsweringUnderAnOverloadOfSlowQueries(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowQueryDoesNotFailTheQuickOnesOfABusyReader(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *service) {
+		r, _ := watchedReader(s, false)
+		time.AfterFunc(300*time.Millisecond, func() { queryWithin(r, time.Minute, "600ms") })
+		if n := countFailures(r, 200, 8, 400*time.Millisecond, "20ms"); n > 0 { // In order, they take up to 376 ms.
+			t.Errorf("%d queries fail", n)
+		}
+	})
+}
