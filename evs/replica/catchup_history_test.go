@@ -1,3 +1,5 @@
+//go:build !exported
+
 package replica_test
 
 import (
