@@ -18,7 +18,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-var drawnWorlds = flag.Uint64("worlds", testenv.Seeds(2, 40), "how many worlds TestDrawnWorldsAreLinearizable tries")
+var drawnWorlds = flag.Uint64("worlds", testenv.Seeds(2, 60), "how many worlds TestDrawnWorldsAreLinearizable tries")
 
 // fewIfShort limits the seeds of a long run with -short, which the race detector makes ten times slower.
 func fewIfShort(seeds uint64) uint64 {
