@@ -153,7 +153,7 @@ func (e *epoch) heard(last bool) {
 }
 
 // onPiece takes entries of the epoch. Those that are committed go into the log at once, and stay there whatever
-// comes. The others wait until there is no gap.
+// comes. The others wait until they reach the epoch's Open.
 func (e *epoch) onPiece(from uint32, m piece) {
 	if !e.exchange.isOpen(m.epoch) || e.follows {
 		return
@@ -181,6 +181,7 @@ func (e *epoch) onPiece(from uint32, m piece) {
 	e.heard(m.last)
 	e.keepCommitted(min(m.committed, e.reached()))
 	e.adopt()
+	e.acceptFetched()
 }
 
 // keepCommitted puts the entries of the epoch up to k, which are committed, into the log (rule 12). The log loses its own

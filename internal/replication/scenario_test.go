@@ -565,3 +565,35 @@ func TestNewcomerBetweenServices(t *testing.T) {
 		}
 	}
 }
+
+// When an epoch opens, a sends more commands again than any replica has room for. So b can never close the gap to the
+// newest entries, and must accept those that a has. Otherwise nothing is committed, and each epoch repeats the burst.
+func TestVoterBehindABurstAcceptsWhatItHasFetched(t *testing.T) {
+	for seed := range uint64(10) {
+		w := newWorld(seed, 3, a|b, false, false)
+		w.tight = a | b | c
+		w.restartWith(a | b | c)
+		w.form(a | b)
+		w.run(nil)
+		w.still = b
+		w.ask(60, 0)
+		w.restartWith(b)
+		before := w.hosts[0].Core.Head().Committed
+
+		w.still = 0
+		w.unheard[1] = a
+		w.form(a | b)
+		epoch := w.hosts[0].Core.OpenEpoch()
+		w.run(func() bool { return w.hosts[0].Core.OpenEpoch() > epoch })
+		w.dry = a
+		w.run(nil)
+		w.dry = 0
+		w.unheard[1] = 0
+		w.run(nil)
+		w.expect(w.hosts[0].Core.Head().Committed > before, "the epoch commits nothing")
+		w.settle(a|b|c, "in the end")
+		if w.wrong != "" {
+			t.Fatalf("seed %d: %s", seed, w.wrong)
+		}
+	}
+}
