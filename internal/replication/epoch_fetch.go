@@ -255,7 +255,9 @@ func (e *epoch) install() (restored uint64) {
 		e.ledger.install(s, e.exchange.lineage)
 		restored = s.Index
 	}
-	e.verified, e.located, e.fetched = s.Index, false, nil
+	e.verified = max(e.verified, s.Index) // The log may have accepted later entries, which no fetch may replace.
+	e.located = false
+	e.fetched = nil
 	e.adopt()
 	return restored
 }

@@ -89,3 +89,15 @@ func TestSourceOfABadCopyBeyondTheLogIsNotAskedAgain(t *testing.T) {
 		t.Errorf("replica %d is asked, want 3", id)
 	}
 }
+
+// A snapshot is complete only when later entries have been fetched from another replica. These stay verified, so that
+// a repeated Piece cannot replace them.
+func TestLateSnapshotKeepsFetchedEntries(t *testing.T) {
+	c := phases()[4]
+	e := &c.epoch
+	e.verified = 3
+	e.fetch.received = SnapshotInfo{Epoch: 2, Index: 2}
+	if restored := e.install(); restored != 0 || c.ledger.Committed != 2 || e.verified != 3 {
+		t.Errorf("snapshot %d is restored, %d entries are committed, and %d verified; want 0, 2 and 3", restored, c.ledger.Committed, e.verified)
+	}
+}
