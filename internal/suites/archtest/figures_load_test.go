@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -63,13 +64,22 @@ func (r *recording) curve(engine string) (points []loadPoint) {
 	return points
 }
 
-// loadChart returns the logarithmic axes and the curves of docs/load.svg.
+// bestCurve returns, for each load, the point with the lowest median among several engines, separated by spaces.
+func (r *recording) bestCurve(engines string) (points []loadPoint) {
+	for engine := range strings.FieldsSeq(engines) {
+		points = append(points, r.curve(engine)...)
+	}
+	slices.SortFunc(points, func(a, b loadPoint) int { return cmp.Or(cmp.Compare(a.load, b.load), cmp.Compare(a.p50, b.p50)) })
+	return slices.CompactFunc(points, func(a, b loadPoint) bool { return a.load == b.load })
+}
+
+// loadChart returns the logarithmic axes and the curves of docs/load.svg. Each argument is one for bestCurve.
 func (r *recording) loadChart(engines ...string) string {
 	const left, right, top, bottom = 60, 600, 60, 274 // edges of the plot, in pixels
 	const minLoad, maxLoad = 2500, 2e6
 	low, high := 2., 4. // powers of ten of the µs at the bottom and at the top
 	for _, engine := range engines {
-		for _, p := range r.curve(engine) {
+		for _, p := range r.bestCurve(engine) {
 			low, high = min(low, math.Floor(math.Log10(p.p50))), max(high, math.Ceil(math.Log10(p.p99)))
 		}
 	}
@@ -91,7 +101,7 @@ func (r *recording) loadChart(engines ...string) string {
 	}
 	for _, engine := range engines {
 		var p50, p99 string
-		for _, p := range r.curve(engine) {
+		for _, p := range r.bestCurve(engine) {
 			p50 += fmt.Sprintf(" %.1f,%.1f", x(p.load), y(p.p50))
 			p99 += fmt.Sprintf(" %.1f,%.1f", x(p.load), y(p.p99))
 			add(`<circle class="%s" cx="%.1f" cy="%.1f" r="3"/>`, engine, x(p.load), y(p.p50))
@@ -114,5 +124,18 @@ func TestCurveEndsWhereMostRoundsMissTheRate(t *testing.T) {
 	}
 	if got, want := r.latency("load rate=20"), "300 (200–overloaded)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestChartShowsTheBetterSetupAtEachLoad(t *testing.T) {
+	var r recording
+	for engine, medians := range map[string][]string{"default": {"100", "400"}, "tuned": {"200", "300", "500"}} {
+		for i, us := range medians {
+			r.runs = append(r.runs, run{"suite": "load", "engine": engine, "senders": "1", "rate": fmt.Sprint(i + 1), "p50_us": us})
+		}
+	}
+	want := []loadPoint{{load: 1, p50: 100}, {load: 2, p50: 300}, {load: 3, p50: 500}}
+	if got := r.bestCurve("default tuned"); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
