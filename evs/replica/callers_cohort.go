@@ -8,7 +8,8 @@ import (
 // A cohort is the callers of one batch who wait together. To wake a thousand callers through a channel each would take
 // long, and would happen under the driver's lock. Instead, the answer to the batch closes one channel.
 //
-// A cohort ends once, under the driver's lock: it is answered, or it is dissolved because its batch is split or withdrawn.
+// A cohort ends once, under the driver's lock: it is answered, or it is dissolved because its batch is split or all
+// its calls have given up.
 type cohort struct {
 	end      chan struct{} // closed at the end; only wakeMembers waits for it
 	ended    chan struct{} // closed soon afterwards
@@ -89,7 +90,7 @@ func (l *callers) enlist(ctx context.Context, c *call) *cohort {
 	return c.cohort
 }
 
-// dissolve ends the cohort of a batch that is not submitted, if it has one. Its calls then wait on their own channels.
+// dissolve ends the cohort of a batch without an answer, if it has one. Its calls then wait on their own channels.
 func (l *callers) dissolve(b *content) {
 	if b.cohort == nil {
 		return

@@ -171,3 +171,35 @@ func TestReadJoinsNoEarlierQuestion(t *testing.T) {
 		all.Wait()
 	})
 }
+
+// A new epoch drops the batches whose callers have all left. Run fails if a goroutine still waits for their answers.
+func TestDroppedBatchLeavesNoGoroutine(t *testing.T) {
+	t.Parallel()
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r := openEcho(t, c, 1, echoes{})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var all sync.WaitGroup
+		for range 100 { // These calls share a batch, because they wait for the first epoch.
+			all.Go(func() {
+				if _, err := r.Do(ctx, []byte("x")); !errors.Is(err, replica.ErrUnknown) {
+					t.Errorf("Do returns %v, want ErrUnknown", err)
+				}
+			})
+		}
+		c.Disturb(evstest.Faults{Delay: 10 * time.Millisecond})
+		openEcho(t, c, 2, echoes{})
+		for r.Status().Committed == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		c.Disturb(evstest.Faults{Loss: 100})
+		time.Sleep(100 * time.Millisecond)
+		cancel()
+		all.Wait()
+		time.Sleep(time.Second)
+		c.Heal()
+		time.Sleep(5 * time.Second)
+		_, err := r.Do(t.Context(), []byte("y"))
+		testenv.Must(t, err)
+	})
+}
