@@ -6,7 +6,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -143,6 +145,46 @@ func TestReopeningExcludesTheReadFunctionsOfTheLastReplica(t *testing.T) {
 				if err := last.machine.read(func() {}); !errors.Is(err, ErrClosed) {
 					t.Errorf("a read that was confirmed before Close ends with %v", err)
 				}
+			})
+		})
+	}
+}
+
+// Simulated time stands still while a goroutine waits for a mutex, so the context ends after a number of yields.
+func TestReopeningEndsWithItsContextWhileTheLastReplicaHangs(t *testing.T) {
+	for name, lockOf := range map[string]func(*origin) sync.Locker{
+		"in Peek":  func(o *origin) sync.Locker { return o.lock.state.RLocker() },
+		"in Apply": func(o *origin) sync.Locker { return &o.busy },
+	} {
+		t.Run(name, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				m := &observedMachine{onCall: func(string) {}}
+				use := func(ctx context.Context, h *evs.Handle) error {
+					r, err := Open(ctx, h, m, Options{Name: "observed", Voters: []evs.ProcessorID{1}})
+					if err != nil {
+						return err
+					}
+					defer r.Close()
+					_, err = r.Do(t.Context(), nil)
+					return err
+				}
+				testenv.Must(t, use(t.Context(), c.Handle(1)))
+
+				h := c.Handle(1)
+				held := lockOf(originOf(m))
+				held.Lock()
+				ctx, cancel := context.WithCancel(t.Context())
+				go func() {
+					for range 10_000 {
+						runtime.Gosched()
+					}
+					cancel()
+				}()
+				if err := use(ctx, h); !errors.Is(err, context.Canceled) {
+					t.Errorf("Open returns %v, want the error of its context", err)
+				}
+				held.Unlock()
+				testenv.Must(t, use(t.Context(), c.Handle(1)))
 			})
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"reflect"
 	"runtime"
 	"sync"
+	"time"
 	"weak"
 )
 
@@ -63,19 +64,19 @@ func forgetOrigin(key weak.Pointer[byte]) {
 	delete(origins.of, key)
 }
 
-// take reserves the Machine for a replica that ends with ctx. Then o.busy must be unlocked.
-func (o *origin) take(ctx context.Context) error {
+// take reserves the Machine for a replica that ends with the context stopped. Unless it fails, o.busy must be unlocked.
+func (o *origin) take(ctx, stopped context.Context) error {
 	origins.Lock()
 	used := o.user != nil && o.user.Err() == nil
 	if !used {
-		o.user = ctx
+		o.user = stopped
 	}
 	origins.Unlock()
 	if used {
 		return errors.New("another replica uses this Machine: close it first, or give each replica a Machine of its own")
 	}
-	o.busy.Lock() // the last replica has ended, but may still be in a call
-	return nil
+	// The last replica has ended, but may still be in a call.
+	return pollUntil(ctx, func(time.Duration) bool { return o.busy.TryLock() })
 }
 
 // keep notes the state of a Machine that is about to change. The function of a Freezer joins running.
@@ -118,7 +119,9 @@ func (o *origin) Write(b []byte) (int, error) {
 // lockWithoutViews locks the state at a time when no view is open, so that it can be replaced. It fails if ctx ends first.
 func (o *origin) lockWithoutViews(ctx context.Context) error {
 	for {
-		o.lock.state.Lock()
+		if err := o.lock.acquire(ctx); err != nil {
+			return err
+		}
 		if !o.views.any() {
 			return nil
 		}

@@ -213,7 +213,7 @@ func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, e
 	r.stopped, r.stop = context.WithCancel(context.Background())
 	origin := originOf(m)
 	r.assemble(m, origin, &o)
-	err = origin.take(r.stopped)
+	err = origin.take(ctx, r.stopped)
 	if err == nil {
 		if err = r.open(ctx, m, &o); err != nil {
 			origin.busy.Unlock()
