@@ -45,6 +45,16 @@ func newMemory(c Config, datagram int) (*memory, error) {
 	}
 	m.Pool = batch.NewPool(pool, core.MessageBlockBytes(c.Limits.MaxMessageBytes))
 	m.Decoder = new(wire.Decoder)
-	m.send, err = offheap.AllocFor(m, batch.QueueMemory(c.queue(datagram))+c.Limits.HistoryBytes/2)
+	m.send, err = offheap.AllocFor(m, sendBytes(&c, datagram))
 	return m, err
+}
+
+// sendBytes returns the size of memory.send. The queue can exceed SendQueueBytes (see core.Room). Half of the memory for
+// that excess is reserved for a Repack. The other half is filled only by the shortest datagrams, so it also holds history.
+func sendBytes(c *Config, datagram int) int {
+	packing := c.queue(datagram)
+	queue := batch.QueueMemory(packing)
+	packing.QueueBytes = c.Limits.SendQueueBytes
+	shared := (queue - batch.QueueMemory(packing)) / 2
+	return queue + max(c.Limits.HistoryBytes/2-shared, 0)
 }
