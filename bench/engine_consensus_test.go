@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"stampede/bench/internal/worker"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -60,6 +61,14 @@ func TestSetupOfRaftNamesPackingAndStrictReads(t *testing.T) {
 		testenv.Must(t, s.Validate())
 		if got := newResult(&s, Environment{}).Setup; got != want {
 			t.Errorf("%s: the setup is %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestEachExternalEngineNamesTheSocketsOfItsServers(t *testing.T) {
+	for _, choice := range engines {
+		if e := choice.meaning; e.subject == worker.External && e.listensAt == nil {
+			t.Errorf("%s could use a server that bench has not started", e.name)
 		}
 	}
 }

@@ -16,8 +16,8 @@ import (
 const killCable, killSwitch, killIfDown = "cable", "switch", "ifdown"
 
 var linksLines = []string{
-	"size=1350 warmup=2s links=2 kill=cable,switch,ifdown engine=stampede,corosync-knet,corosync-active",
-	"size=64 rate=100 warmup=2s links=2 kill=cable,switch,ifdown engine=stampede,corosync-knet,corosync-active",
+	"size=1350 warmup=3s links=2 kill=cable,switch,ifdown engine=stampede,corosync-knet,corosync-active",
+	"size=64 rate=100 warmup=3s links=2 kill=cable,switch,ifdown engine=stampede,corosync-knet,corosync-active",
 	"size=1350 warmup=10s links=2 link-loss=0,5",
 	"size=64,1350 links=1,2",
 	"size=64 rate=1000 via=receive links=1,2",

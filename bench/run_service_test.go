@@ -170,7 +170,7 @@ func TestClientsWithoutATurnSendNothing(t *testing.T) {
 // stuckReader answers commands at once, and never a read.
 type stuckReader struct {
 	laggingService
-	earlier context.Context // that of the latest command
+	earlier context.Context // context of the latest command
 }
 
 func (s *stuckReader) Do(ctx context.Context, _ int, _ []byte) error {

@@ -63,6 +63,8 @@ func openEtcd(ctx context.Context, h *bench.Host) (bench.Service, error) {
 
 func memberName(h *bench.Host, host int) string { return fmt.Sprint(h.Cluster, "-", host) }
 
+var _ interface{ ServerPID() int } = (*etcdService)(nil)
+
 // ServerPID lets bench count the CPU time of the server.
 func (s *etcdService) ServerPID() int { return s.server.Pid }
 

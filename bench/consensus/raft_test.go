@@ -1,14 +1,19 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"io"
+	"net/netip"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"stampede/bench"
 )
 
 func TestWaitingCommandsShareAnEntryAndItsError(t *testing.T) {
@@ -76,5 +81,42 @@ func TestOnlyRepliesToLaterRequestsConfirmTheLeader(t *testing.T) {
 		if err := <-verdict; !errors.Is(err, want) {
 			t.Errorf("after a reply in term %d, the verdict is %v, want %v", lastTerm, err, want)
 		}
+	}
+}
+
+// openLoneServer opens a cluster of one server. Its port is fixed, so each process has its own loopback address.
+func openLoneServer(t *testing.T, engine string) raftService {
+	address := netip.AddrFrom4([4]byte{127, 77, byte(os.Getpid() >> 8), byte(os.Getpid())})
+	s, err := openRaft(t.Context(), &bench.Host{
+		ID: 1, Engine: engine, Addresses: []netip.Addr{address}, Directory: t.TempDir(), Size: 64,
+		Apply: func([]byte) []byte { return nil },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { s.Close() })
+	return s.(raftService)
+}
+
+func TestOnlyThePackedEngineHasAPacker(t *testing.T) {
+	for engine, want := range map[string]bool{"raft": false, "raft-packed": true} {
+		t.Run(engine, func(t *testing.T) {
+			if got := openLoneServer(t, engine).packer != nil; got != want {
+				t.Errorf("has a packer: %t, want %t", got, want)
+			}
+		})
+	}
+}
+
+func TestReadNeedsMoreThanVerifyLeader(t *testing.T) {
+	s := openLoneServer(t, "raft")
+	if err := s.Read(t.Context(), func() {}); err != nil {
+		t.Fatal(err)
+	}
+	s.transport.needed = 1 // VerifyLeader still succeeds, but no follower answers.
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	defer cancel()
+	if err := s.Read(ctx, func() {}); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("an unconfirmed read returns %v", err)
 	}
 }

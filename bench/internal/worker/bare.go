@@ -36,8 +36,8 @@ type bareEcho struct {
 
 // An unanswered request counts as lost when a later one is answered, or after one of these times.
 const (
-	fullWindowTimeout = int64(200 * time.Millisecond) // while it keeps further requests from being sent
-	lastAnswerTimeout = int64(2 * time.Second)        // at the end of the run
+	fullWindowTimeout = int64(200 * time.Millisecond) // This applies while it keeps further requests from being sent.
+	lastAnswerTimeout = int64(2 * time.Second)        // This applies at the end of the run.
 )
 
 func openBareEcho(a *Assignment) (*System, error) {
