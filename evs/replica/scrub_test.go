@@ -82,17 +82,26 @@ func TestRepairedLogPassesTheNextStart(t *testing.T) {
 				time.Sleep(time.Second)
 				damageFirstLog(t, o.Dir, flipEarlyCommand)
 				if finder == "new replica" {
-					defer openAt(t, c, 2, replica.Options{}).Close()
+					other := openAt(t, c, 2, replica.Options{})
 					time.Sleep(5 * time.Second)
+					other.Close()
 				} else if err := r.Backup(t.Context(), io.Discard); err != nil {
 					t.Fatal(err)
 				}
 				countA(t, r, "2") // The snapshot no longer covers the whole log.
+				time.Sleep(time.Second)
+				crashed := t.TempDir() // Close seals the log too, which would hide a repair that does not.
+				if err := os.CopyFS(crashed, os.DirFS(o.Dir)); err != nil {
+					t.Fatal(err)
+				}
 				r.Close()
 
-				r = openAt(t, c, 1, o)
-				defer r.Close()
-				countA(t, r, "3")
+				for _, dir := range []string{o.Dir, crashed} {
+					r := openAt(t, c, 1, alone(dir))
+					defer r.Close()
+					countA(t, r, "3")
+					r.Close()
+				}
 			})
 		})
 	}
