@@ -52,7 +52,7 @@ type drawnWorld struct {
 	wiped      *timedHost // a host that has lost its directory, and may not have caught up; or nil
 	stopAsked  bool       // whether StopAll was called
 
-	sites  [maxDrawnHosts + 1]drawnSite // by processor
+	sites  [maxDrawnHosts + 1]drawnSite // The index is the ID of the processor.
 	events eventRecord
 	quiet  atomic.Bool  // whether the callers begin nothing new
 	busy   atomic.Int64 // number of functions that repeat is running

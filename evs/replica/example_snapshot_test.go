@@ -6,19 +6,15 @@ import (
 	"maps"
 	"math/rand/v2"
 	"testing"
-	"unicode/utf8"
 )
 
-// docs/services.md shows this test.
-func TestSnapshotKeepsEveryName(t *testing.T) {
+func TestSnapshotKeepsBinaryNames(t *testing.T) {
 	random := rand.NewChaCha8([32]byte{1})
 	state, restored := counters{}, counters{"stale": 1}
 	for i := range 100 {
 		command := make([]byte, i%5)
 		random.Read(command)
-		if utf8.Valid(command) { // Apply all that your service accepts: without such a check, any bytes.
-			state.Apply(command)
-		}
+		state.Apply(command)
 	}
 	var b bytes.Buffer
 	err := errors.Join(state.Snapshot(&b), restored.Restore(&b))

@@ -19,7 +19,7 @@ import (
 // between them, and a few callers who cancel almost at once.
 type healthyLoad struct {
 	Kind        string
-	Cost, Delay time.Duration // of a command, and of a datagram
+	Cost, Delay time.Duration // time to apply a command, and to carry a datagram
 	Burst       int
 	Timeout     time.Duration
 	Cancels     bool // whether callers cancel their contexts, which then have no deadline

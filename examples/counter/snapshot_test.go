@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -59,5 +60,23 @@ func TestSnapshotsAndCommandsStayCompatible(t *testing.T) {
 	}
 	if count := state.Apply([]byte("caf\xe9")); string(count) != "1" {
 		t.Errorf("a binary name in the log has the result %q", count)
+	}
+}
+
+// docs/services.md shows this test.
+func TestSnapshotKeepsEveryName(t *testing.T) {
+	random := rand.NewChaCha8([32]byte{1})
+	state, restored := counters{}, counters{"stale": 1}
+	for i := range 100 {
+		command := make([]byte, i%5)
+		random.Read(command)
+		if utf8.Valid(command) { // Apply all that your service accepts: without such a check, any bytes.
+			state.Apply(command)
+		}
+	}
+	var b bytes.Buffer
+	err := errors.Join(state.Snapshot(&b), restored.Restore(&b))
+	if err != nil || !maps.Equal(state, restored) {
+		t.Errorf("%#v became %#v: %v", state, restored, err)
 	}
 }

@@ -25,7 +25,7 @@ type clocks struct {
 	out    *outbox
 	ledger *ledger
 
-	peers map[uint32]*peerClock // by processor
+	peers map[uint32]*peerClock // what is known of each other replica's clock, by processor
 
 	readings map[uint32]reading // by processor, including this one
 	offset   int64              // greatest difference of this replica's reading and its monotonic clock so far

@@ -136,7 +136,7 @@ func (t *trace) periods(epochs []openedEpoch) []int {
 // A mirror is the model while it repeats a run.
 type mirror struct {
 	model.Service
-	logs     map[uint64]*model.Log // of each epoch
+	logs     map[uint64]*model.Log // log of each epoch, by its number
 	founders model.Hosts           // initial voters that have never lost their disks
 	diskless bool
 }

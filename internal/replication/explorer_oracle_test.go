@@ -33,7 +33,7 @@ func violationOf(f func()) (v *violation) {
 // The oracle knows what no single replica knows, and checks each event against that.
 type oracle struct {
 	founders  model.Hosts
-	epochs    []openedEpoch // by ascending number
+	epochs    []openedEpoch // epochs that have opened, by ascending number
 	committed []orderedEntry
 	proposals []Entry                // changes of the voters that were sent, and may still be committed
 	promised  [model.MaxHosts]uint64 // epoch of each replica's last Promise

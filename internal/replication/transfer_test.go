@@ -74,7 +74,7 @@ func (p transferPath) run(t *testing.T) (took, delay time.Duration) {
 	return time.Duration(c.now), time.Duration(delays[len(delays)*9/10])
 }
 
-// inBursts returns how long the transfer takes if each Want is answered with 2 MiB, as released versions do.
+// inBursts returns how long the transfer takes if each Want is answered with 2 MiB.
 func (p transferPath) inBursts() time.Duration {
 	return time.Duration(p.bytes*8000/p.mbits) + time.Duration(p.bytes>>21+1)*p.roundTrip
 }

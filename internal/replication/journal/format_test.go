@@ -9,7 +9,7 @@ import (
 	"stampede/internal/replication"
 )
 
-// formatOf returns the highest format of the log files in a directory. Released versions refuse all but the first.
+// formatOf returns the highest format of the log files in a directory. Release 0.2.0 and older refuse all but the first.
 func formatOf(t *testing.T, dir string) uint32 {
 	c, err := load(context.Background(), &directory{path: dir})
 	if err != nil {
@@ -49,7 +49,7 @@ func TestSwitchBeginsTheSecondFormat(t *testing.T) {
 			t.Errorf("with snapshot %v, the format is %d", snapshot, f)
 		}
 
-		// A released version writes the same in the first format. The next start changes it.
+		// Release 0.2.0 writes the same in the first format. The next start changes it.
 		name := filepath.Join(dir, "log-2")
 		b, err := os.ReadFile(name)
 		check(err)
@@ -59,7 +59,7 @@ func TestSwitchBeginsTheSecondFormat(t *testing.T) {
 		check(err)
 		check(j.Close())
 		if f := formatOf(t, dir); f != versionedFormat {
-			t.Errorf("with snapshot %v, the format after a released version is %d", snapshot, f)
+			t.Errorf("with snapshot %v, the format after release 0.2.0 is %d", snapshot, f)
 		}
 	}
 }

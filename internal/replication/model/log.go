@@ -18,7 +18,7 @@ type Log struct {
 	last       entry
 	voters     Hosts
 	lastChange int
-	prefixes   []*Log // by length, up to the log itself
+	prefixes   []*Log // prefixes[n] has the first n entries; the last one is the log itself
 	longer     []*Log // the logs with one more entry that exist so far
 	shape      uint64 // the search caches a hash here
 }

@@ -18,7 +18,7 @@ type bounds struct {
 	epochs     int // including the first; the invariants also check the exchange after the last
 	changes    int
 	commands   int
-	crashes    int // that lose writes; other crashes are not limited, because they only make a replica pause
+	crashes    int // number of crashes that lose writes; others are not limited, because they only make a replica pause
 	lostDisks  int
 	oneAtATime bool // whether each change adds or removes a single voter
 	soleVoter  bool // whether each set has only one voter
