@@ -1,11 +1,13 @@
 package main
 
 import (
+	"encoding/json"
 	"io"
 	"net"
 	"strings"
 	"testing"
 
+	"stampede/bench"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
@@ -22,7 +24,9 @@ func TestBenchRefusesMachinesThatAlreadyRunAServer(t *testing.T) {
 	defer other.Close()
 	arg := brief("--on", l.Hosts[0].Namespace+","+l.Hosts[1].Namespace, "--launch", "ip netns exec {host}",
 		"--program", program(t).Path, "--engine", "corosync-knet", "--rate", "100")
-	if r := results(t, arg...)[0]; !strings.Contains(r.Error, ":5405: bind: address already in use") {
+	var refused []bench.Result // The function results would report the expected failures as retries of this test.
+	testenv.Must(t, json.Unmarshal([]byte(run(t, arg...).stdout), &refused))
+	if r := refused[0]; !strings.Contains(r.Error, ":5405: bind: address already in use") {
 		t.Errorf("the error is %q", r.Error)
 	}
 	other.Close()
