@@ -39,6 +39,7 @@ var versions = []struct{ name, commit string }{
 	{"0.9.0", "fbe66e076bb9e9f327b3f03ff3fc3c66c6a421aa"},
 	{"0.10.0", "9eeb133582f207c51bd4e6c65a2b61cd07305f9c"},
 	{"0.11.0", "c3d0f3e262e4a381aac75bbfca88b76ee54acacc"},
+	{"0.12.0", "7d1ae342504659166e980f4d3809700ad7234a5e"},
 }
 
 func TestMain(m *testing.M) { os.Exit(rig.Run(m)) }
