@@ -5,10 +5,10 @@ package replication
 //
 //	who        does what                                                          file
 //	receiver   sends a Want, and another one for each answer                      epoch_fetch.go
-//	supplier   answers with entries, or with parts of its snapshot                supplier.go
-//	           keeps as much in flight as leaves the network's queues short       transfer.go
-//	           reports what has arrived, if the network makes the transfer lag    transfer.go
-//	all        add their share of half of that to their allowance                 allowance.go
+//	supplier   answers with entries, or with parts of its snapshot                catchup_supplier.go
+//	           keeps as much in flight as leaves the network's queues short       catchup_transfer.go
+//	           reports what has arrived, if the network makes the transfer lag    catchup_transfer.go
+//	all        add their share of half of that to their allowance                 catchup_allowance.go
 //	           tell whether their commands are a flood or a steady load           batching/load.go
 //	           submit batches in rounds, in which lanes and pools take turns      batching/round.go
 //	           let a flood's next round wait until the allowance covers the last  batching/yield.go

@@ -22,12 +22,45 @@
 // entry 21. Replica 1 finds no majority, and waits. When it is back, all three open epoch 6, and it fetches
 // what it lacks: see catchup.go.
 //
+// # Two machines
+//
 // Core is the protocol. It is pure: it gets messages, configurations, finished writes and the time, and returns
 // messages, writes and committed entries. Sessions applies the entries, so that a command that is in the log twice
 // takes effect once. From version 1 of a service's rules on, it also keeps the agreed time, the alarm, the output and
-// the sessions of outside clients: see offers.go, clocks.go and step.go. An event is an item of that output. Package
+// the sessions of outside clients. An event is an item of that output. Neither machine calls the other. Package
 // evs/replica gives both a network, a disk and goroutines, and package batching decides when it submits commands.
-// invariants.go states what holds after each Take.
+//
+// The files of Core:
+//
+//	core*.go        the inputs, Take and the status; outbox.go collects the output
+//	exchange*.go    chooses the log to go on with; stall.go decides when to call for another exchange
+//	epoch*.go       appends and commits entries, and fetches those that this replica lacks
+//	catchup*.go     supplies replicas that are behind, and makes floods of commands yield to them
+//	ledger.go       the log (log*.go), and how far the disk (disk.go) and the application (spool.go) have followed it
+//	requests*.go    this replica's waiting commands and reads; changes.go: its changes of the voters
+//	history*.go     what to do about other histories of the same service
+//	comparison*.go  compares the replicas' results; repair.go replaces a damaged state
+//	clocks*.go      estimates the time; offers.go proposes versions; paces.go tells which state machines keep up
+//	message.go      the messages between replicas
+//	invariants.go   what holds after each Take
+//
+// The files of Sessions:
+//
+//	sessions.go             applies each command once
+//	sessions_step.go        versions, the agreed time and the alarm
+//	sessions_output.go      the latest events
+//	sessions_outside*.go    the sessions of outside clients
+//	sessions_snapshot.go    the format of snapshots; sessions_imported.go: a start from existing data
+//	sessions_checkpoint.go  what a state machine with a database stores in each transaction
+//
+// The other files serve both machines, or their callers:
+//
+//	types.go    entries, writes and the other values that go in and out; stored.go: what a start finds on disk
+//	batch.go    the commands in an entry; note.go: what follows them; voters.go: an entry that names voters
+//	address.go  the groups of a service; second.go: one replica for each processor; parts.go: messages in parts
+//	codec.go    encodes fields; slab.go allocates short slices; revision.go numbers this package's own rules
+//
+// # Rules
 //
 // The table leads from the rules in docs/replication.md to the code. Each mutant breaks its rule, to show that the tests
 // notice; it has the prefix "replica-" in internal/sim/mutants/rules. Package model has the same rules as steps.
@@ -57,12 +90,14 @@
 //	16    sets of voters        ledger.acceptable                accepts-beyond-a-change
 //	      turns                 changes.advance                  changes-out-of-turn
 //
+// # Formats
+//
 // Versions need no new kinds of entries, and version 0 keeps its formats and checksums. They add:
 //
 //	note (time, fence, Switch, session)    after the commands of a batch, behind the length 2³² − 1; see note.go
 //	Hello, offer of a revision             a zero byte, then the kind 0x81 or 0x82; see message.go
 //	Switch and snapshot from revision 1    the version 2³¹ − 1, and the true version and revision behind it
-//	snapshot from version 1                a mark, the results, the machine, then sessions and output; see saved.go
+//	snapshot from version 1                a mark, the results, the machine, then sessions and output; see sessions_snapshot.go
 //	log file of format 2                   like format 1; begun before a Switch, or a snapshot with one, is written
 //
 // Release 0.3.0 and older count each offer of a revision as a dropped message, 0.2.0 and older ignore notes and Hellos,

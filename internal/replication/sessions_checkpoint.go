@@ -78,8 +78,3 @@ func (s *Sessions) Resume(sessions []byte, stored *Stored) error {
 	*s = next
 	return nil
 }
-
-// HasOnDisk reports whether a committed entry is on this replica's disk. Others may have committed it without that.
-func (c *Core) HasOnDisk(epoch, index uint64) bool {
-	return c.ledger.disk.tail.epoch >= epoch && c.ledger.disk.tail.index >= index
-}
