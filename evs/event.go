@@ -37,6 +37,11 @@ type Event struct {
 	// Payload is the message. In an event from Receive or Serve it is valid for a short
 	// time only, and must not be changed. In one from Events it is a copy, which the
 	// program may keep and change. With HandleOptions.InParts it can be nil: see AppendParts.
+	//
+	// An embedded processor retransmits from the same memory. If it finds that changed, it logs a warning and lets
+	// another member retransmit. If none can, it leaves the configuration and joins again, and others may miss
+	// messages as after a crash. Nothing protects the other handles of the same processor from such a change, nor
+	// other hosts if Protocol.Checksum is off and there is no key.
 	Payload []byte
 	// Config is set in Transitional and Regular events. It must not be changed.
 	Config *ConfigChange

@@ -1,10 +1,6 @@
 package order
 
-import (
-	"bytes"
-
-	"stampede/wire"
-)
+import "stampede/wire"
 
 // Honest members never send two different datagrams under one number, and never free a datagram
 // that another member lacks. Both can happen if somebody forges datagrams, or if a member has a
@@ -37,8 +33,8 @@ const (
 	tooLateToAsk = twoVersions + ", and the configuration ends before it says which is right"
 )
 
-// Alarm reports something that an operator should know: what honest members never cause, or
-// what the network does not carry.
+// Alarm reports something that an operator should know: what honest members never cause,
+// what the network does not carry, or that a program has changed a held datagram.
 type Alarm struct {
 	Member wire.ProcessorID // member that the alarm is about; it may be this processor
 	What   string           // text that describes the problem; "it" in the text stands for the member that the alarm is about
@@ -85,6 +81,11 @@ type audit struct {
 
 // isolate freezes the session, and reports why. member is the one whose datagrams show the lie.
 func (a *audit) isolate(member int, why string) {
+	a.isolateWith(Alarm{Member: a.ids[member], What: why, Forged: true})
+}
+
+// isolateWith freezes the session, and raises an alarm that says why.
+func (a *audit) isolateWith(why Alarm) {
 	if a.isolated {
 		return
 	}
@@ -92,7 +93,8 @@ func (a *audit) isolate(member int, why string) {
 	if a.phase == running {
 		a.phase = frozen
 	}
-	a.alarm = &Alarm{Member: a.ids[member], What: why, Forged: true, Apart: true}
+	why.Apart = true
+	a.alarm = &why
 }
 
 // conflict is a datagram that has arrived in two versions.
@@ -111,12 +113,12 @@ const (
 	reportInterval = 1_000_000_000
 )
 
-// compareCopy compares a datagram that has arrived with the one that is held under its number. It
+// noteCopy notes whether a datagram that has arrived equals the one that is held under its number. It
 // returns true if the sender must be asked now for the original.
-func (a *audit) compareCopy(now int64, st *stream, sl *slot, b []byte) (ask bool) {
+func (a *audit) noteCopy(now int64, st *stream, sl *slot, equal bool) (ask bool) {
 	c := &a.conflict
 	known := c.seq == sl.seq && c.member == st.member
-	if bytes.Equal(sl.bytes, b) {
+	if equal {
 		if known && c.asked > 0 {
 			*c = conflict{} // the sender has repeated what is held here
 		}

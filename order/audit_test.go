@@ -34,7 +34,7 @@ func TestSenderDecidesConflicts(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			a := newAudit(3)
 			st := &a.streams[1]
-			if !a.compareCopy(5, st, st.held(1), []byte{2}) || !a.conflictDue(5) {
+			if !a.noteCopy(5, st, st.held(1), false) || !a.conflictDue(5) {
 				t.Fatal("the sender is not asked")
 			}
 			if a.isolated || a.alarm == nil || !a.alarm.Forged {
@@ -42,7 +42,7 @@ func TestSenderDecidesConflicts(t *testing.T) {
 			}
 			a.conflict.asked = 1
 			if c.answer != 0 {
-				a.compareCopy(6, st, st.held(1), []byte{c.answer})
+				a.noteCopy(6, st, st.held(1), c.answer == 1)
 			}
 			a.end()
 			if a.isolated != c.isolated {

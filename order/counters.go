@@ -24,7 +24,7 @@ type Counters struct {
 	Retransmits uint64 // retransmissions of a datagram by this processor; one that goes to all members counts once
 	InPieces    uint64 // datagrams that were retransmitted in small pieces, and that this processor reassembled and stored
 	Lingered    uint64 // requested retransmissions that were skipped because the datagram had just been retransmitted
-	Unheld      uint64 // datagrams requested of this processor that it does not hold; a range wholly outside of what it keeps counts as one
+	Unheld      uint64 // datagrams requested of this processor that it does not hold, or not unchanged; a range wholly outside of what it keeps counts as one
 	Unasked     uint64 // ranges of datagrams that other members requested, and that were ignored because the queue of requests was full
 	OverBudget  uint64 // requested retransmissions that were refused by the rate limit, for one requester or for all together
 

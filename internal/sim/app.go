@@ -122,6 +122,7 @@ func (w *world) read(n *node, it *item) {
 		if m.payload != nil && (m.to == 0 || m.to == n.id) {
 			n.replica.Core.Deliver(n.clock.at(w.Now), uint32(l.who.ID), f.Guarantee >= wire.Agreed, body)
 		}
+		w.writeInto(n, body)
 	}
 }
 

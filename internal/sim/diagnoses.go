@@ -295,6 +295,8 @@ func (d *diagnoses) isTrue(n, o *node, c diagnosis.Claim) bool {
 		return d.coverage.Lies > 0 || slices.ContainsFunc(d.nodes, func(x *node) bool { return x.set.Seal != n.set.Seal })
 	case diagnosis.DuplicateID: // an outsider that passes on Challenges and their answers does use the id at its address
 		return d.relayed
+	case diagnosis.Overwritten:
+		return n.set.Writes
 	case diagnosis.Crowded:
 		return len(d.nodes) > member.MaxMembers(batch.MinDatagram)
 	}

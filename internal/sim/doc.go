@@ -163,6 +163,7 @@
 // poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
 // intervals resting|fixed (with detect 1s or more, idle processors send fewer heartbeats, or not);
 // timestamps pass|arrival (the time that a received datagram bears); incarnations local|wall (their clock);
+// payloads read|written (the application writes into them by mistake; see writes.go);
 // compress off|s2|zstd; version, up to which a processor understands the format; datagram,
 // message and queue in bytes; window, history and buffer in datagrams; pool, the number of
 // longest messages that can be reassembled at a time, times the number of processors; spare,

@@ -126,7 +126,7 @@ func (p *parting) checkCongestion(e entering) {
 	if p.lied || p.lastCongestion < max(since, p.formedAt) || p.lastFault >= since || n.config == nil || !slices.Equal(n.config.Members, e.change.Members) {
 		return
 	}
-	isHeldUp := func(o *node) bool { return o.paused || o.turn > 0 || o.leaving || o.wasBehind(since) }
+	isHeldUp := func(o *node) bool { return o.paused || o.turn > 0 || o.leaving || o.wasBehind(since) || o.set.Writes }
 	if !slices.ContainsFunc(p.nodes, isHeldUp) && n.set.Probe == 0 { // a probe can find that longer datagrams pass
 		p.failf("congestion", "%v enters %s again, although only the cluster's own traffic has disturbed it", n, braces(e.change.Members))
 	}
@@ -208,7 +208,7 @@ func (p *parting) checkParted(n *node, c *member.Change) {
 		if slices.Contains(c.Members, who) || !o.up || o.who != who || o.leaving || n.wasBehind(since) || o.wasBehind(since) {
 			continue
 		}
-		if p.lackedRepairs(n, since) || p.lackedRepairs(o, since) {
+		if p.lackedRepairs(n, since) || p.lackedRepairs(o, since) || n.isolatedByWrites() || o.isolatedByWrites() {
 			continue
 		}
 		if outages, filtered := p.outagesBetween(n, o, since); filtered || len(outages) > 0 {

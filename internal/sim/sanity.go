@@ -57,14 +57,14 @@ func (y *sanity) checkAnswer(p *parcel) {
 // checkMachine checks what must be true after every pass.
 func (y *sanity) checkMachine(p passing) {
 	n := p.node
-	if n.queue.bad {
+	if n.queue.bad && !n.set.Writes { // A sender's own payload can be the memory that it has lent.
 		y.failf("loan", "%v: lent memory changed, or came back twice", n)
 	}
 	s := n.core.Session()
 	if s == nil || y.lied {
 		return
 	}
-	if c := &n.core.Counters; c.Aparts > c.Unfetched {
+	if c := &n.core.Counters; c.Aparts > c.Unfetched && !n.set.Writes {
 		y.failf("apart", "%v leaves its configuration alone although all members are honest", n)
 	}
 	if c := &s.Counters; c.Invalid+c.Undecodable > 0 {

@@ -28,6 +28,8 @@ type settings struct {
 	Compress   wire.Codec `option:"compress"`
 	Version    int64      `option:"version" range:"0..255"` // highest version of the wire format that the processor understands; 0 = the newest
 
+	Writes bool `option:"payloads" choice:"read written"` // whether the application writes into the payloads that it has read
+
 	Links    int64       `option:"links" range:"1..8"` // number of networks to which the processor is attached, counted from the first, unless Networks is set
 	Networks networkList `option:"networks"`           // networks to which the processor is attached, in the order of its links; nil = Links decides
 

@@ -39,6 +39,7 @@ const (
 	OtherIdentity Kind = "identity"  // claim that a peer has another version, key or cluster name
 	Crowded       Kind = "crowded"   // claim that there are too many processors for one configuration
 	SlowProgram   Kind = "program"   // claim that a local program does not receive its events
+	Overwritten   Kind = "written"   // claim that a local program has written into a payload, or into lent memory
 	HostNetwork   Kind = "interface" // claim that the reporting host's network interface or address does not work
 )
 
@@ -79,6 +80,7 @@ var patterns = sync.OnceValue(func() []pattern {
 		{OtherIdentity, regexp.MustCompile(`(?:runs|datagrams of) another version|the same key file|another cluster name|cluster with another name|changed their key without`)},
 		{Crowded, regexp.MustCompile(`more processors are heard than|cannot be in one configuration with this processor`)},
 		{SlowProgram, regexp.MustCompile(`a handle that does not receive its events`)},
+		{Overwritten, regexp.MustCompile(`a program of this processor has written into`)},
 		{HostNetwork, regexp.MustCompile(`no other host can reach this processor`)},
 	}
 })

@@ -31,6 +31,7 @@ import (
 	"strconv"
 
 	"stampede/batch"
+	"stampede/internal/friend"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/seal"
 	"stampede/order"
@@ -98,6 +99,10 @@ func New(c Config, m *order.Memory, now int64) *Core {
 	if c.Sealer != nil {
 		c.Member.NoCheck = true // the tag of the seal proves more than a checksum
 		c.Member.Random = c.Sealer.Random
+		c.Member.Prepare = func(s *order.Session) {
+			friend.Of(s).SetTagger(c.Sealer)
+			c.Sealer.Keeper = friend.Of(s)
+		}
 	}
 	machine := member.New(c.Member, m, now)
 	if c.Sealer != nil {

@@ -30,6 +30,9 @@ func (m *Machine) install(now int64) {
 		begun.Profiles = append(begun.Profiles, m.formation.profileOf(mb.ID))
 	}
 	m.current.session = order.New(c, m.mem, now)
+	if m.cfg.Prepare != nil {
+		m.cfg.Prepare(m.current.session)
+	}
 	if last != nil {
 		m.current.session.InheritLimit(now, last)
 	}

@@ -19,7 +19,7 @@ import (
 // applications exchange their state when processors join, they have the same state again after
 // that.
 //
-// Package order notices most of the reasons (order/audit.go). Another reason is that this processor
+// Package order notices most of the reasons (order/audit.go and originals.go). Another reason is that this processor
 // cannot fetch what the others say they hold of the old configuration. Without that, it cannot
 // begin a configuration with them.
 
@@ -43,8 +43,12 @@ func (m *Machine) checkAlarm(now int64, from netip.AddrPort) {
 	if from.IsValid() && from != p.Address {
 		p.What += fmt.Sprintf("; a datagram from %v has shown it", from)
 	}
-	if a.Apart {
+	if a.Apart && a.Forged {
 		m.isolateAfterForgery(now, p)
+		return
+	}
+	if a.Apart {
+		m.isolate(now, p)
 		return
 	}
 	if a.Forged {

@@ -51,6 +51,10 @@ func (m *Machine) stepRecovery(now int64, out *batch.SendBatch) int64 {
 	at := min(m.formation.fetch(now, out), m.formation.fetchProfiles(now, out))
 	if !a.holdsUnion && (m.current.session == nil || m.current.session.Recovered()) && a.hasProfiles() {
 		m.formation.sayHold(now)
+		m.checkAlarm(now, netip.AddrPort{}) // The digest must not be sent if it covers a datagram that has changed.
+		if m.phase != recovering {
+			return now
+		}
 	}
 	if m.formation.hasFailed(now) {
 		m.fail(now)

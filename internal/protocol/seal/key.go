@@ -133,6 +133,7 @@ func (s *Sealer) Drop(id ID) error {
 	case s.active:
 		return fmt.Errorf("key %v is in use: use another one first", id)
 	}
+	s.renewTags(id)
 	s.keys[i] = clusterKey{}
 	for _, c := range s.configurations {
 		for k := range c.senders {

@@ -55,6 +55,9 @@ type Sealer struct {
 	// member of such a configuration. nil = always 0.
 	Received func(config uint64, id wire.ProcessorID) uint64
 
+	// Keeper gets the short tags of the present configuration; see tag.go. It may be nil.
+	Keeper TagKeeper
+
 	// Recorded is set to open datagrams from a recording: their numbers are not checked.
 	Recorded bool
 
@@ -67,6 +70,9 @@ type Sealer struct {
 	buffer []byte   // memory of the encrypted datagrams that the last call of Seal produced; the next call reuses it
 	parts  [][]byte // plaintext pieces (an iovec) of the datagram that is being encrypted
 	nonce  [chacha20poly1305.NonceSizeX]byte
+
+	opened openedStream // the datagram that was opened last
+	trial  []byte       // memory for computeTag
 }
 
 // New returns a Sealer that seals with the first of the keys, of which there is at least one.
@@ -212,6 +218,9 @@ func (s *Sealer) seal() []byte {
 	b = aead.Seal(b, nonce, plain, header)
 	b = append(b, nonce[len(nonce)-nonceBytes[c]:]...)
 	s.buffer = b
+	if c == stream && s.Keeper != nil {
+		s.Keeper.NoteSealed(h.Config, h.Sender, h.Seq, s.shortTag(k, b))
+	}
 	return b[at:]
 }
 
@@ -289,6 +298,10 @@ func (s *Sealer) open(b []byte, remember bool) ([]byte, wire.Verdict) {
 		if h.Kind != wire.KindHello && !seen.accept(number) {
 			return nil, wire.Replayed
 		}
+	}
+	s.opened.tag = 0
+	if c == stream {
+		s.opened = openedStream{config: h.Config, sender: h.Sender, seq: h.Seq, tag: s.shortTag(k, b)}
 	}
 	wire.MarkOpened(b, end)
 	return b[:end:end], wire.OK

@@ -1,0 +1,86 @@
+package seal
+
+import (
+	"encoding/binary"
+
+	"stampede/wire"
+)
+
+// A retransmission has the nonce of the first transmission, so it must have the same bytes. Package order checks that
+// with a short tag for each Stream datagram that it holds: the ID of a cluster key, and 32 bits of the datagram's
+// authentication tag with that key. Like a CRC, this detects mistakes and not attacks.
+
+// A TagKeeper stores the short tags of the datagrams that may be retransmitted.
+type TagKeeper interface {
+	// NoteSealed is called for each Stream datagram that is sealed.
+	NoteSealed(config uint64, sender wire.ProcessorID, seq, tag uint64)
+	// RenewTags replaces the tag of each datagram by the result of renew.
+	RenewTags(renew func(b []byte, tag uint64) uint64)
+}
+
+// openedStream is a Stream datagram that was opened, and its short tag.
+type openedStream struct {
+	config uint64
+	sender wire.ProcessorID
+	seq    uint64
+	tag    uint64 // 0 if the datagram was of another kind
+}
+
+// shortTag returns the short tag of a Stream datagram that is sealed with s.keys[k].
+func (s *Sealer) shortTag(k int, sealed []byte) uint64 {
+	return uint64(s.keys[k].id)<<32 | uint64(binary.LittleEndian.Uint32(sealed[len(sealed)-4:]))
+}
+
+func keyOfTag(tag uint64) ID { return ID(tag >> 32) }
+
+// Tag returns the short tag of a Stream datagram that has just arrived. It must compute that only if the datagram is
+// not the last one that was opened, for example because it came in pieces.
+func (s *Sealer) Tag(h *wire.Header, b []byte) uint64 {
+	if o := &s.opened; o.tag != 0 && o.seq == h.Seq && o.sender == h.Sender && o.config == h.Config {
+		return o.tag
+	}
+	return s.computeTag(s.active, b)
+}
+
+// Differs reports whether the Stream datagram b is known not to have a short tag. It uses the tag's own key, which need
+// not be the one that seals.
+func (s *Sealer) Differs(b []byte, tag uint64) bool {
+	k := s.findKey(keyOfTag(tag))
+	if k < 0 {
+		return false
+	}
+	actual := s.computeTag(k, b)
+	return actual != 0 && actual != tag
+}
+
+// computeTag returns the short tag of b with s.keys[k], or 0 if its configuration has ended. If b has changed, this uses
+// a nonce twice, so neither the ciphertext nor the tag may leave the host.
+func (s *Sealer) computeTag(k int, b []byte) uint64 {
+	var h wire.Header
+	wire.ReadHeader(b, &h)
+	_, from := s.findSender(h.Config, h.Sender)
+	if from == nil {
+		return 0
+	}
+	header := append(s.trial[:0], b[:wire.ClearBytes]...)
+	wire.MarkSealed(header, len(b)+wire.TagBytes, uint32(s.keys[k].id))
+	s.trial = from.cipher(s, k, stream, h.Seq).Seal(header, s.numberNonce(h.Seq), b[wire.ClearBytes:], header)
+	return s.shortTag(k, s.trial)
+}
+
+// renewTags replaces the tags of a key that is about to be dropped, because they could not be checked afterwards.
+func (s *Sealer) renewTags(dropped ID) {
+	if s.Keeper == nil {
+		return
+	}
+	s.Keeper.RenewTags(func(b []byte, tag uint64) uint64 {
+		if keyOfTag(tag) != dropped {
+			return tag
+		}
+		renewed := s.computeTag(s.active, b)
+		if s.Differs(b, tag) {
+			return renewed ^ 1 // A datagram that has changed must fail later checks, too.
+		}
+		return renewed
+	})
+}
