@@ -19,7 +19,7 @@ type callers struct {
 	waiter  *waiter   // nil without Options.Spin
 	idle    sync.Pool // unused *call values; not global, because package synctest forbids sharing channels between tests
 	ended   ended
-	waking  atomic.Int64 // number of answered calls that have not returned yet, and for which their lane is held
+	waking  atomic.Int64 // number of answered calls and cohorts for which lanes are held: see callers_hold.go
 
 	// openReads is the cohort of the batch of reads that is not submitted yet, or nil. It changes only under the driver's lock.
 	openReads atomic.Pointer[cohort]
@@ -36,6 +36,8 @@ type callers struct {
 	unanswered int                    // number of commands in open Streams that have no result yet
 	bodies     replication.Slab[byte] // memory for the log entries that this replica submits
 	list       []*call                // memory for the calls of the next batch
+
+	severalWriters bool // whether more than one command waited when the last one was answered
 }
 
 type (
@@ -123,7 +125,7 @@ func (l *callers) init(messageBytes int, disk bool, foreign func() int) {
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
 	l.budget = admission.NewBudget()
 	l.batches = batching.New[content](batching.Config{MaxBytes: l.longest, Disk: disk, Budget: l.budget, Foreign: foreign})
-	l.questions = batching.New[content](batching.Config{})
+	l.questions = batching.New[content](batching.Config{Disk: disk})
 	l.commands = l.batches.NewLane(batching.Calls)
 	l.singles = l.batches.NewLane(batching.Singles)
 	l.reads = l.questions.NewLane(batching.Reads)
@@ -186,28 +188,8 @@ func (l *callers) add(c *call) {
 	l.releaseIfAwake()
 }
 
-// holdFor holds the lane of Do until the callers of an answered batch have returned, so that their next commands can share
-// a batch: see batching.Lane.Hold. The hold does not last until they call again, because they may never do so.
-func (l *callers) holdFor(now int64, answered *content) {
-	if !l.commands.Hold(now, answered.waiting) {
-		return
-	}
-	l.waking.Add(int64(answered.waiting))
-	for _, c := range answered.calls {
-		c.holdsLane = true
-	}
-}
-
-// noteReturn notes that an answered call returns. It reports whether this was the last call for which the lane was held,
-// so that releaseIfAwake must be called. It needs no lock.
-func (l *callers) noteReturn(c *call) bool { return c.holdsLane && l.waking.Add(-1) == 0 }
-
-// releaseIfAwake ends the hold of holdFor if all callers have returned.
-func (l *callers) releaseIfAwake() {
-	if l.commands.Held() && l.waking.Load() == 0 {
-		l.commands.Release()
-	}
-}
+// deadline returns when submit must be called if nothing else happens.
+func (l *callers) deadline() int64 { return min(l.batches.Deadline(), l.questions.Deadline()) }
 
 // waits reports whether requests wait to be submitted. If none do, there is no need to call due or submit.
 func (l *callers) waits() bool { return !l.batches.Idle() || !l.questions.Idle() || l.queue.Len() > 0 }
@@ -306,7 +288,7 @@ func (l *callers) answer(now int64, answers []replication.Answer) (direct *pipel
 				notify(p.answered)
 			}
 		default:
-			l.holdFor(now, &b.Data)
+			l.holdForWriters(now, &b.Data)
 			l.setResults(now, b.Data.calls, a)
 			l.finishBatch(a.Err, &b.Data)
 			clear(b.Data.calls)
@@ -364,8 +346,9 @@ func (l *callers) finish(err error, calls ...*call) {
 }
 
 // ready lets a batch of reads go on.
-func (l *callers) ready(id uint64) {
+func (l *callers) ready(clock *lifetime, id uint64) {
 	if b := l.questions.Take(id); b != nil {
+		l.holdForReaders(clock, &b.Data)
 		l.finishBatch(nil, &b.Data)
 		b.Recycle()
 	}

@@ -14,8 +14,10 @@ type cohort struct {
 	end      chan struct{} // closed at the end; only wakeMembers waits for it
 	ended    chan struct{} // closed soon afterwards
 	answered atomic.Bool
-	err      error        // error of the answer; valid once answered is set
-	readers  atomic.Int64 // number of waiting reads that have joined without a call: see driver.awaitRead
+	err      error // error of the answer; valid once answered is set
+
+	readers   atomic.Int64 // number of waiting reads that have joined without a call: see driver.awaitRead
+	holdsLane atomic.Bool  // whether those reads count in callers.waking
 
 	// Callers often share a context, and a select would make them contend for its channel. So those whose context has
 	// the channel sharedDone wait only for endedOrDone, which is closed with it or with ended.

@@ -37,13 +37,32 @@ func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
 		for range c.answered {
 			answered.calls = append(answered.calls, new(call))
 		}
-		l.holdFor(0, &answered)
+		l.holdForWriters(0, &answered)
 		for _, call := range answered.calls[:c.returned] {
 			l.noteReturn(call)
 		}
 		l.add(&c.next)
 		if _, reason := l.batches.Next(c.next.ticket.Began, readyCore{}, batching.Stepped); (reason == batching.Hold) != c.held {
 			t.Errorf("%s: the command waits for %v", c.name, reason)
+		}
+	}
+}
+
+func TestCohortCountsAsWakingUntilItsLastReaderLeaves(t *testing.T) {
+	for readers := range 3 {
+		var l callers
+		l.init(1<<20, true, nil)
+		g := new(cohort)
+		g.readers.Add(int64(readers))
+		l.countWakingCohort(g)
+		for left := 1; left <= readers; left++ {
+			if last := l.leaveCohort(g); last != (left == readers) {
+				t.Errorf("reader %d of %d is the last: %t", left, readers, last)
+			}
+		}
+		g.readers.Add(1) // This reader has found the cohort open, but joins only after the answer.
+		if l.leaveCohort(g) || l.waking.Load() != 0 {
+			t.Errorf("after %d readers and a late one, %d count as waking", readers, l.waking.Load())
 		}
 	}
 }

@@ -20,7 +20,7 @@
 //	Poll      the next call of Stream.Poll                    acknowledgements do not wait for sends   scheduler.go
 //	Window    answers for their lane                          the queue of a slow network stays short  lane.go
 //	Results   room for their results                          long results take limited memory         results.go
-//	Hold      callers that were just answered                 their next commands share an fsync       hold.go
+//	Hold      callers that were just answered                 their next calls share a batch           hold.go
 //	Backlog   the disk or the state machine of this replica   batches grow with the load               pool.go
 //	Fill      more commands, while much is under way          the same                                 pool.go
 //

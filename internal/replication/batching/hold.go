@@ -7,12 +7,12 @@ import (
 
 // Callers that get their results often give the next commands at once. The first of these would get a batch of its
 // own, and all others would wait for its fsync as well as theirs. So on disk a lane is held while its source takes the
-// results of a batch: only full batches are submitted.
+// results of a batch: only full batches are submitted. Readers hold lanes too, so that their next reads share a round trip.
 
 // holdTime is how long a lane is held if its source is slow to take the results.
 const holdTime = 1_000_000
 
-// wakeTime is how long a lane of the kind Calls is held for each caller, if that is more than holdTime. A thousand
+// wakeTime is how long a lane of the kind Calls or Reads is held for each caller, if that is more than holdTime. A thousand
 // goroutines do not all run within holdTime.
 const wakeTime = 10_000
 
@@ -26,13 +26,23 @@ func (l *Lane[T]) Hold(now int64, results int) bool {
 	s.advance(now)
 	if !l.Held() {
 		l.heldUntil = s.now + holdTime
-		if l.kind == Calls {
+		if l.kind == Calls || l.kind == Reads {
 			l.heldUntil = max(l.heldUntil, s.now+int64(results)*wakeTime)
 		}
 		i, _ := slices.BinarySearchFunc(s.holds, l.heldUntil+1, func(h *Lane[T], t int64) int { return cmp.Compare(h.heldUntil, t) })
 		s.holds = slices.Insert(s.holds, i, l)
 		l.update()
 	}
+	return true
+}
+
+// HoldForReaders is Hold before the given number of reads go on. The end of this hold counts for Scheduler.Deadline,
+// because the functions of the first reads can keep the others from the CPUs for long, and cause no event meanwhile.
+func (l *Lane[T]) HoldForReaders(now int64, readers int) bool {
+	if !l.Hold(now, readers) {
+		return false
+	}
+	l.forReaders = true
 	return true
 }
 
@@ -46,6 +56,7 @@ func (l *Lane[T]) Release() {
 		return
 	}
 	l.heldUntil = 0
+	l.forReaders = false
 	l.scheduler.holds = without(l.scheduler.holds, l)
 	if l.kind == Stream && len(l.waiting) > 0 {
 		l.waiting[len(l.waiting)-1].closed = true
@@ -60,11 +71,11 @@ func (s *Scheduler[T]) expireHolds() {
 	}
 }
 
-// holdDeadline returns the end of the first hold that delays the commands of a stream, whose program may never take
-// its results. Callers always return, so their hold is not worth a timer: it expires with the next event.
+// holdDeadline returns the end of the first hold that delays requests for readers, or for a stream, whose program may never
+// take its results. Callers of Do return soon, so their hold is not worth a timer: it expires with the next event.
 func (s *Scheduler[T]) holdDeadline() int64 {
 	for _, l := range s.holds {
-		if l.kind == Stream && l.state == held {
+		if (l.kind == Stream || l.forReaders) && l.state == held {
 			return l.heldUntil
 		}
 	}
