@@ -197,8 +197,17 @@ func TestEachCallGetsItsOwnTimeout(t *testing.T) {
 	}
 }
 
+func TestEveryServiceTakesACallTimeout(t *testing.T) {
+	for _, engine := range []string{"replica", "raft", "raft-packed", "etcd"} {
+		s := halfReads(t, "reads=0 call-timeout=1s lab=true senders=1 engine="+engine)
+		if err := s.Validate(); err != nil {
+			t.Errorf("%s: %v", engine, err)
+		}
+	}
+}
+
 func TestCallTimeoutWithoutAnEffectIsRefused(t *testing.T) {
-	for _, line := range []string{"call-timeout=-1s", "engine=stampede", "engine=raft lab=true", "stream=true", "in-flight=1"} {
+	for _, line := range []string{"call-timeout=-1s", "engine=stampede", "engine=raft lab=true stream=true", "stream=true", "in-flight=1"} {
 		s := halfReads(t, "reads=0 call-timeout=1s "+line)
 		if err := s.Validate(); !strings.HasPrefix(fmt.Sprint(err), "call-timeout ") {
 			t.Errorf("%s: the error is %v", line, err)

@@ -163,7 +163,7 @@ func (s *Scenario) Flags(flags *pflag.FlagSet) {
 	flags.IntVar(&s.Join, "join", s.Join, "let the last host join a replicated service in the measured time, and get a state of so many MB")
 	flags.IntVar(&s.Reads, "reads", s.Reads, "percent of the calls of a replicated service that are linearizable reads, up to 99")
 	flags.DurationVar(&s.CallTimeout, "call-timeout", s.CallTimeout,
-		"give each call of a replica its own context with this timeout, as a server does (default one context for all)")
+		"give each call of a service its own context with this timeout, as a server does (default one context for all)")
 	flags.BoolVar(&s.Stream, "stream", s.Stream,
 		"give the commands of a replicated service from one goroutine, without waiting; --in-flight limits them")
 	flags.IntVar(&s.InFlight, "in-flight", s.InFlight,
@@ -450,8 +450,8 @@ func (s *Scenario) validateReads(refuse func(bool, string, ...any)) {
 
 func (s *Scenario) validateCallTimeout(refuse func(bool, string, ...any)) {
 	refuse(s.CallTimeout < 0, "call-timeout %v is negative", s.CallTimeout)
-	refuse(s.engine().subject != worker.Replica, "call-timeout %v with engine %s: use --engine replica", s.CallTimeout, s.Engine)
-	refuse(s.Stream || s.InFlight > 0, "call-timeout %v with stream or in-flight: it is for callers inside a replica; use --clients", s.CallTimeout)
+	refuse(!s.engine().service, "call-timeout %v with engine %s: only a replicated service has calls; use --engine replica or raft", s.CallTimeout, s.Engine)
+	refuse(s.Stream || s.InFlight > 0, "call-timeout %v with stream or in-flight: it is for callers that each wait for one answer; use --clients", s.CallTimeout)
 }
 
 // The values of During and Follower.

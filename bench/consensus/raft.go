@@ -108,18 +108,22 @@ func openRaft(ctx context.Context, h *bench.Host) (bench.Service, error) {
 }
 
 func newRaftService(r *raft.Raft, transport *confirmingTransport, packs bool) raftService {
-	s := raftService{Raft: r, leaderReads: &leaderReads{raft: r, transport: transport}, futures: make(chan raft.ApplyFuture, replica.Window)}
+	s := raftService{Raft: r, leaderReads: newLeaderReads(r, transport), futures: make(chan raft.ApplyFuture, replica.Window)}
 	if packs {
 		s.packer = newPacker(func(entry []byte) error { return r.Apply(entry, 0).Error() })
 	}
 	return s
 }
 
-func (s raftService) Do(_ context.Context, _ int, command []byte) error {
+func (s raftService) Do(ctx context.Context, _ int, command []byte) error {
 	if s.packer != nil {
-		return s.packer.do(command)
+		return s.packer.do(ctx, command)
 	}
-	return s.Apply(append([]byte(nil), command...), 0).Error()
+	entry := append([]byte(nil), command...)
+	if hasDeadline(ctx) {
+		return await(ctx, func() error { return s.Apply(entry, 0).Error() })
+	}
+	return s.Apply(entry, 0).Error()
 }
 
 func (s raftService) Send(_ context.Context, command []byte) error {
@@ -136,7 +140,10 @@ func (s raftService) Receive(ctx context.Context) error {
 	}
 }
 
-func (s raftService) Close() error { return s.Shutdown().Error() }
+func (s raftService) Close() error {
+	s.stop()
+	return s.Shutdown().Error()
+}
 
 // machine is the state machine that bench checks.
 type machine func(command []byte) []byte

@@ -55,7 +55,7 @@ func (f *forwarder) Do(ctx context.Context, caller int, command []byte) error {
 	id = binary.BigEndian.AppendUint64(id, f.sequence.Add(1))
 	entry := raft.Log{Data: slices.Clone(command), Extensions: id}
 	for ctx.Err() == nil {
-		if f.submit(entry) == nil {
+		if await(ctx, func() error { return f.submit(entry) }) == nil {
 			return nil
 		}
 		time.Sleep(retryPause)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"slices"
 	"sync"
 
@@ -21,9 +22,8 @@ type packer struct {
 
 // pack is a log entry for which the callers of its commands wait.
 type pack struct {
+	outcome
 	data []byte
-	done chan struct{}
-	err  error
 }
 
 func newPacker(commit func(entry []byte) error) *packer {
@@ -31,32 +31,31 @@ func newPacker(commit func(entry []byte) error) *packer {
 }
 
 // do returns when the command is committed and applied. The caller that begins an entry also submits it.
-func (k *packer) do(command []byte) error {
+func (k *packer) do(ctx context.Context, command []byte) error {
 	k.mu.Lock()
 	isFirst := k.filling == nil || len(k.filling.data) >= raft.SuggestedMaxDataSize
 	if isFirst {
-		k.filling = &pack{done: make(chan struct{})}
+		k.filling = &pack{outcome: newOutcome()}
 	}
 	p := k.filling
 	p.data = append(p.data, command...)
 	k.mu.Unlock()
 	if isFirst {
-		k.submit(p)
+		p.produce(ctx, func() error { return k.submit(p) })
 	}
-	<-p.done
-	return p.err
+	return p.wait(ctx)
 }
 
-func (k *packer) submit(p *pack) {
+func (k *packer) submit(p *pack) error {
 	k.inFlight <- struct{}{}
 	k.mu.Lock()
 	if k.filling == p {
 		k.filling = nil
 	}
 	k.mu.Unlock()
-	p.err = k.commit(p.data)
+	err := k.commit(p.data)
 	<-k.inFlight
-	close(p.done)
+	return err
 }
 
 // unpacking returns a machine that applies each command of a packed entry to m. The commands of a run have one size and

@@ -17,47 +17,57 @@ import (
 type leaderReads struct {
 	raft      *raft.Raft
 	transport *confirmingTransport
+	stopped   context.Context // ends a verification, which must outlast the read that has begun it
+	stop      context.CancelFunc
 
 	mu   sync.Mutex
-	next *verification // the verification that has not begun, and that new reads may therefore share; nil = none
+	next *outcome // the verification that has not begun, and that new reads may therefore share; nil = none
 
 	verifying sync.Mutex // held during a verification
 	readyTerm uint64     // latest term in which this server has applied all commands of earlier terms
 }
 
-// verification is a check that this server still leads.
-type verification struct {
-	done chan struct{}
-	err  error
+func newLeaderReads(r *raft.Raft, transport *confirmingTransport) *leaderReads {
+	stopped, stop := context.WithCancel(context.Background())
+	return &leaderReads{raft: r, transport: transport, stopped: stopped, stop: stop}
 }
 
 // Read calls f after a verification that began after the call. The first read that needs a verification makes it itself,
-// so that a single caller pays for no further goroutine.
+// so that a single caller without a deadline pays for no further goroutine.
 func (l *leaderReads) Read(ctx context.Context, f func()) error {
 	l.mu.Lock()
 	isFirst := l.next == nil
 	if isFirst {
-		l.next = &verification{done: make(chan struct{})}
+		l.next = new(newOutcome())
 	}
 	v := l.next
 	l.mu.Unlock()
 
 	if isFirst {
-		l.verifying.Lock()
-		l.mu.Lock()
-		l.next = nil
-		l.mu.Unlock()
-		v.err = l.verify(ctx)
-		close(v.done)
-		l.verifying.Unlock()
+		if hasDeadline(ctx) {
+			go l.verifyNext(l.stopped, v)
+		} else {
+			l.verifyNext(ctx, v)
+		}
 	}
-	<-v.done
-	if v.err == nil {
+	err := v.wait(ctx)
+	if err == nil {
 		f()
 	}
-	return v.err
+	return err
 }
 
+// verifyNext makes the verification v, which takes further reads until the one before has ended.
+func (l *leaderReads) verifyNext(ctx context.Context, v *outcome) {
+	l.verifying.Lock()
+	defer l.verifying.Unlock()
+	l.mu.Lock()
+	l.next = nil
+	l.mu.Unlock()
+	v.set(l.verify(ctx))
+}
+
+// verify checks that this server still leads.
 func (l *leaderReads) verify(ctx context.Context) error {
 	term := l.raft.CurrentTerm()
 	verdict := l.transport.confirm(term)

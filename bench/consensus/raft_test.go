@@ -26,7 +26,7 @@ func TestWaitingCommandsShareAnEntryAndItsError(t *testing.T) {
 		commands := []string{"aa", "bb", "cc", "dd", "ee"}
 		for _, command := range commands {
 			go func() {
-				if err := k.do([]byte(command)); !errors.Is(err, raft.ErrLeadershipLost) {
+				if err := k.do(t.Context(), []byte(command)); !errors.Is(err, raft.ErrLeadershipLost) {
 					t.Errorf("%s: the error is %v", command, err)
 				}
 			}()
@@ -45,6 +45,61 @@ func TestWaitingCommandsShareAnEntryAndItsError(t *testing.T) {
 			t.Errorf("applied %q, want %q", applied, commands)
 		}
 	})
+}
+
+func TestPackedCommandOutlastsTheCallerThatBeganItsEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newPacker(func([]byte) error {
+			time.Sleep(time.Minute)
+			return nil
+		})
+		do := func(timeout time.Duration) error {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			return k.do(ctx, []byte("x"))
+		}
+		for range packsInFlight + 2 { // The last two share an entry that cannot be submitted yet.
+			began := time.Now()
+			if err := do(time.Second); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != time.Second {
+				t.Errorf("a call with a timeout of 1s returns %v after %v", err, time.Since(began))
+			}
+		}
+		if err := do(time.Hour); err != nil {
+			t.Errorf("a patient call returns %v", err)
+		}
+	})
+}
+
+func TestCommandEndsWithItsContextWhileTheMachineHangs(t *testing.T) {
+	for _, engine := range []string{"raft", "raft-packed"} {
+		t.Run(engine, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+			defer cancel()
+			s := openLoneServerWith(t, engine, func([]byte) []byte {
+				cancel()
+				<-t.Context().Done()
+				return nil
+			})
+			if err := s.Do(ctx, 0, make([]byte, 64)); !errors.Is(err, context.Canceled) {
+				t.Errorf("Do returns %v", err)
+			}
+		})
+	}
+}
+
+func TestVerificationOutlastsTheReadThatBeganIt(t *testing.T) {
+	s := openLoneServer(t, "raft")
+	s.verifying.Lock()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if err := s.Read(ctx, func() { t.Error("the read function runs") }); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("a read behind another verification returns %v", err)
+	}
+	shared := s.next
+	s.verifying.Unlock()
+	if err := shared.wait(t.Context()); err != nil {
+		t.Errorf("the other reads get %v", err)
+	}
 }
 
 func TestOnlyRepliesToLaterRequestsConfirmTheLeader(t *testing.T) {
@@ -86,10 +141,14 @@ func TestOnlyRepliesToLaterRequestsConfirmTheLeader(t *testing.T) {
 
 // openLoneServer opens a cluster of one server. Its port is fixed, so each process has its own loopback address.
 func openLoneServer(t *testing.T, engine string) raftService {
+	return openLoneServerWith(t, engine, func([]byte) []byte { return nil })
+}
+
+func openLoneServerWith(t *testing.T, engine string, apply machine) raftService {
 	address := netip.AddrFrom4([4]byte{127, 77, byte(os.Getpid() >> 8), byte(os.Getpid())})
 	s, err := openRaft(t.Context(), &bench.Host{
 		ID: 1, Engine: engine, Addresses: []netip.Addr{address}, Directory: t.TempDir(), Size: 64,
-		Apply: func([]byte) []byte { return nil },
+		Apply: apply,
 	})
 	if err != nil {
 		t.Fatal(err)
