@@ -30,7 +30,7 @@ func TestResultsAreAnArrayOfTheSchema(t *testing.T) {
 		"rate": 1000., "via": "receive", "order_ok": true, "lost": 0., "duplicates": 0., "damaged": 0.,
 		"retransmits": 1. + 2 + 3, "gso": "on", "gro": "off", "transport": "multicast", "ip": 4., "socket": "udp",
 		"wait": "block", "compress": "off", "loss_percent": 0., "seed": 0., "lab": false, "version": "test",
-		"datagrams_per_train": 10., "datagrams_per_receive": 20., "datagram_bytes": 1472., "warmup_s": 0.01,
+		"datagrams_per_train": 10., "datagrams_per_receive": 20., "datagrams_per_send": 25., "datagram_bytes": 1472., "warmup_s": 0.01,
 		"configuration_changes": 0.,
 	} {
 		if got, ok := all[0][name]; !ok || got != want {

@@ -155,7 +155,7 @@ func (f *fake) Serve(ctx context.Context, each func([]evs.Event) error) error {
 
 func (f *fake) state() *worker.State {
 	return &worker.State{GSO: "on", GRO: "off", Wait: "block", Datagram: 1472,
-		Retransmits: uint64(f.host), ReceiveCalls: 10, ReceivedTrains: 20, ReceivedDatagrams: 200}
+		Retransmits: uint64(f.host), SendCalls: 4, SentDatagrams: 100, ReceiveCalls: 10, ReceivedTrains: 20, ReceivedDatagrams: 200}
 }
 
 func (f *fake) Close() error {
