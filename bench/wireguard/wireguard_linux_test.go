@@ -13,14 +13,23 @@ import (
 
 var wireguard = udpcost.Way{Name: "wireguard-go", Open: open}
 
+var all = []udpcost.Way{udpcost.Sock, udpcost.Conn, udpcost.Batches, udpcost.Trains, wireguard}
+
 func TestMain(m *testing.M) {
-	udpcost.Serve(udpcost.Sock, wireguard)
+	udpcost.Serve(all...)
 	os.Exit(m.Run())
 }
 
 func BenchmarkSock(b *testing.B) {
 	for _, sizes := range udpcost.AllSizes {
 		b.Run(string(sizes)+"/"+wireguard.Name, func(b *testing.B) { udpcost.Compare(b, wireguard, sizes) })
+	}
+}
+
+// BenchmarkAll measures all ways in the same round, for the table in docs/transport.md.
+func BenchmarkAll(b *testing.B) {
+	for _, sizes := range udpcost.AllSizes {
+		b.Run(string(sizes), func(b *testing.B) { udpcost.Report(b, sizes, all...) })
 	}
 }
 

@@ -35,4 +35,23 @@ func Compare(b *testing.B, other Way, sizes Sizes) {
 		slices.Min(send), slices.Max(send), slices.Min(receive), slices.Max(receive), slices.Min(both), slices.Max(both))
 }
 
+// Report runs the ways in turns, for one round in each iteration. For each way, it reports the
+// median CPU time that sender and receiver together need for a datagram.
+func Report(b *testing.B, sizes Sizes, ways ...Way) {
+	totals := make([][]float64, len(ways))
+	for b.Loop() {
+		costs, err := Round(sizes, turns, ways...)
+		if err != nil {
+			b.Fatal(err)
+		}
+		for i, c := range costs {
+			totals[i] = append(totals[i], c.Send+c.Receive)
+		}
+	}
+	b.ReportMetric(0, "ns/op") // hides it
+	for i, w := range ways {
+		b.ReportMetric(median(totals[i]), w.Name+"-ns/datagram")
+	}
+}
+
 func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
