@@ -23,7 +23,7 @@ type Train struct {
 	Bytes        int            // total size of all datagrams in the train
 	Link         uint8          // index of the link on which the datagrams are sent; Add and AddParts choose link 0
 
-	alone      bool // whether the datagram must be sent by itself, so that no other may join its GSO packet; see AddAlone
+	alone      bool // whether no further datagram may join the train; see AddAlone and Copy
 	first, end int  // bounds of the slices that hold the train's datagrams: SendBatch.iov[first:end]
 }
 
@@ -39,7 +39,7 @@ func IsRunt(b []byte) bool {
 
 // SendBatch collects datagrams for one call of sock.Socket.Send and groups them
 // into trains. The zero value is ready to use; sock.Socket.NewBatch returns one
-// with the limits of a socket.
+// with the limits of a socket, whose trains that socket need not divide.
 //
 // A SendBatch copies nothing and retains no chunks. The memory of its datagrams
 // must not change until Send has returned. Send does not empty the batch: call
@@ -180,6 +180,7 @@ func (b *SendBatch) Copy(to []netip.AddrPort) {
 		if t.To.IsValid() {
 			continue
 		}
+		t.alone = true // A copy shares its slices with the original, so it cannot grow.
 		for _, t.To = range to {
 			b.Trains = append(b.Trains, t)
 		}

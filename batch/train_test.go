@@ -299,3 +299,21 @@ func BenchmarkAddParts(b *testing.B) {
 		b.Errorf("the first train is %+v", t)
 	}
 }
+
+func TestDatagramAddedAfterCopyBringsNoOthersAlong(t *testing.T) {
+	first, second := netip.MustParseAddrPort("127.0.0.1:1"), netip.MustParseAddrPort("127.0.0.1:2")
+	var b SendBatch
+	b.AddParts(netip.AddrPort{}, []byte("all"))
+	b.AddParts(first, []byte("1st"))
+	b.Copy([]netip.AddrPort{second})
+	b.AddParts(second, []byte("2nd"))
+	got := ""
+	for _, train := range b.Trains {
+		if train.To == second {
+			got += string(bytes.Join(b.Iov(&train), nil))
+		}
+	}
+	if want := "all2nd"; got != want {
+		t.Errorf("the second address gets %q, want %q", got, want)
+	}
+}

@@ -17,13 +17,13 @@
 // slices, which are not copied and must not change until Send has returned.
 //
 //	func send(to netip.AddrPort, headers [][]byte, payload []byte) error {
-//		s, err := sock.Open(sock.Config{Peers: []netip.AddrPort{to}})
+//		s, err := sock.Open(sock.Config{Peers: []netip.AddrPort{to}, SendBufferBytes: 200 << 10})
 //		if err != nil {
 //			return err
 //		}
 //		defer s.Close()
 //		out := s.NewBatch()
-//		for some := range slices.Chunk(headers, 500) {
+//		for some := range slices.Chunk(headers, 256) {
 //			for _, header := range some {
 //				out.AddParts(to, header, payload) // one datagram
 //			}
@@ -34,6 +34,11 @@
 //		}
 //		return nil
 //	}
+//
+// This sender sets SendBufferBytes so that it waits for a slow link. The default buffer holds more
+// single datagrams than a device's queue, which usually takes 1,000 packets, and Linux drops the
+// excess without an error, so that Stats cannot count it. The smaller buffer fills before that queue does.
+// Send then waits, but only for SendPatience: keep batches shorter than what the link carries in that time.
 //
 // This is UDP: nothing slows a sender down for its receiver, and nothing is repeated.
 // If the receiver's buffer is full, its kernel drops packets and counts them in

@@ -40,9 +40,7 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 			err = p.vector.flush()
 		}
 		if p.vector.begin(nil); err == nil && len(p.vector.unsent) > 0 {
-			s.udp.setTTL(s.status.info.TTL)
-			p.noteRefusedFrames()
-			err = udp.addAgain(p.vector.unsent)
+			err = s.addRefusedFrames()
 		}
 		p.vector.unsent = nil
 	}
@@ -52,6 +50,18 @@ func (s *sender) send(b *batch.SendBatch) (err error) {
 	s.udp.inspect()
 	udp.begin(nil)
 	return err
+}
+
+// addRefusedFrames gives the UDP socket what the packet socket has left.
+func (s *sender) addRefusedFrames() error {
+	s.frames.noteRefusedFrames()
+	if s.plan.multicast() {
+		// If this host needs copies, addMulticast has added them already.
+		if err := s.udp.setScope(s.status.info.TTL, false); err != nil {
+			return err
+		}
+	}
+	return s.udp.vector.addAgain(s.frames.vector.unsent)
 }
 
 // sendLone sends b as a frame if it is one short datagram for the only peer, and reports whether it has. That
@@ -72,21 +82,27 @@ func (s *sender) sendLone(b *batch.SendBatch) bool {
 
 // addForAll adds t once for each destination. noLoopback is the field of its batch.
 func (s *sender) addForAll(t *batch.Train, noLoopback bool) error {
+	o := outgoing{train: t, count: int32(t.Count)}
 	switch {
 	case t.Count <= 0 || s.plan.several && t.Link != s.plan.link:
 		return nil
 	case t.To.IsValid() && t.To != s.plan.Group:
 		if t.To.Addr().IsMulticast() && s.plan.multicast() {
-			s.udp.setLoopback(s.plan.loopsBack(noLoopback))
+			if err := s.udp.setScope(s.status.info.TTL, s.plan.loopsBack(noLoopback)); err != nil {
+				return err
+			}
 		}
-		return s.addUnicast(outgoing{train: t, peer: toAddress}, t.To)
+		o.peer = toAddress
+		return s.addUnicast(o, t.To)
 	case s.plan.multicast():
-		return s.addMulticast(outgoing{train: t, peer: toGroup}, s.plan.loopsBack(noLoopback))
+		o.peer = toGroup
+		return s.addMulticast(o, s.plan.loopsBack(noLoopback))
 	case len(s.udp.peers) == 0:
 		s.status.stats.NoPeers += uint64(t.Count)
 	}
 	for i, to := range s.udp.peers {
-		if err := s.addUnicast(outgoing{train: t, peer: int32(i)}, to); err != nil {
+		o.peer = int32(i)
+		if err := s.addUnicast(o, to); err != nil {
 			return err
 		}
 	}
@@ -103,8 +119,9 @@ func (s *sender) addMulticast(o outgoing, loopback bool) error {
 		}
 		o.local, ttl = true, 0
 	}
-	s.udp.setTTL(ttl)
-	s.udp.setLoopback(loopback)
+	if err := s.udp.setScope(ttl, loopback); err != nil {
+		return err
+	}
 	return s.udp.vector.addTrain(o)
 }
 
@@ -124,5 +141,6 @@ func (s *sender) addUnicast(o outgoing, to netip.AddrPort) error {
 	if n == 0 {
 		return nil
 	}
-	return s.udp.vector.add(o) // the first datagram is a probe
+	o.count = 1 // The first datagram is a probe.
+	return s.udp.vector.add(o)
 }

@@ -138,6 +138,18 @@ func (s *udpSender) setPeers(peers []netip.AddrPort) {
 	}
 }
 
+// setScope sets how far the multicast packets travel that are added from now on. These are options of the whole
+// socket, so the packets that were added before a change are sent first.
+func (s *udpSender) setScope(ttl int, loopback bool) error {
+	if ttl == s.ttl && loopback == s.loopback {
+		return nil
+	}
+	err := s.vector.flush()
+	s.setTTL(ttl)
+	s.setLoopback(loopback)
+	return err
+}
+
 // setLoopback sets whether the kernel copies the multicast datagrams of s for this host.
 func (s *udpSender) setLoopback(on bool) {
 	level, option := unix.IPPROTO_IP, unix.IP_MULTICAST_LOOP

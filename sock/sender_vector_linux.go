@@ -16,23 +16,23 @@ import (
 const (
 	maxSendPackets = 256 // most packets in one sendmmsg: 64 trains to each of 4 peers, or 4 times 64 single datagrams
 	maxSendParts   = 2 * batch.MaxParts
+	extraParts     = 2 // parts that a packet may need beside its datagrams: the head of a frame, and a runt
 )
 
-// outgoing is a packet to be sent: a train or one of its datagrams, for one
-// destination.
+// outgoing is a packet to be sent: consecutive datagrams of a train, usually all, for one destination.
 type outgoing struct {
-	train    *batch.Train
-	to       *destination // route and ARP state of the packet's destination; nil for the socket's multicast group, and for an untracked address
-	datagram int32        // index of the one datagram to send from the train, or wholeTrain to send all as one packet
-	peer     int32        // where the packet goes: an index in udpSender.peers, toAddress (the train's own address) or toGroup (multicast)
-	runt     bool         // whether a runt is appended to the train
-	local    bool         // whether this is the copy for this host of a packet that a packet socket sends to the group
+	train *batch.Train
+	to    *destination // route and ARP state of the packet's destination; nil for the socket's multicast group, and for an untracked address
+	first int32        // index in the train of the packet's first datagram
+	count int32        // number of datagrams in the packet, without the runt
+	peer  int32        // where the packet goes: an index in udpSender.peers, toAddress (the train's own address) or toGroup (multicast)
+	runt  bool         // whether a runt is appended to the train
+	local bool         // whether this is the copy for this host of a packet that a packet socket sends to the group
 }
 
 const (
-	wholeTrain int32 = -1
-	toAddress  int32 = -1 // value of outgoing.peer for a packet to the explicit address Train.To, not to a peer or the group
-	toGroup    int32 = -2
+	toAddress int32 = -1 // value of outgoing.peer for a packet to the explicit address Train.To, not to a peer or the group
+	toGroup   int32 = -2
 )
 
 // carrier is the part of sending that depends on the type of the kernel's socket.
@@ -98,26 +98,29 @@ func (v *sendVector) begin(b *batch.SendBatch) {
 	}
 }
 
-// addTrain adds a train as one packet if the kernel supports it, and otherwise
-// one packet for each datagram.
+// addTrain adds the datagrams of o in as few packets as the kernel supports.
 func (v *sendVector) addTrain(o outgoing) error {
-	t, i := o.train, &v.status.info
-	uniform := t.Count > 1 && t.Bytes == t.Count*t.SegmentBytes
+	i, segmentBytes := &v.status.info, o.train.SegmentBytes
+	uniform := o.isTrain() && o.bytes() == o.datagrams()*uint64(segmentBytes)
 	o.runt = i.Runt && uniform
-	if t.Count == 1 || v.sendsTrains() && t.Count <= i.MaxSegments && t.Bytes <= i.MaxTrainBytes &&
-		!(uniform && i.SplitEqual) && !(o.runt && t.SegmentBytes <= batch.RuntBytes) && t.SegmentBytes <= v.maxSegment {
-		o.datagram = wholeTrain
-		return v.add(o)
+	mayBeDamaged := uniform && i.SplitEqual || o.runt && segmentBytes <= batch.RuntBytes // see Config.Runt
+	switch {
+	case !o.isTrain():
+	case !v.sendsTrains() || mayBeDamaged || segmentBytes > v.maxSegment:
+		return v.addSplit(o, 1)
+	case o.bytes() > uint64(i.MaxTrainBytes):
+		return v.addSplit(o, min(i.MaxSegments, max(i.MaxTrainBytes/segmentBytes, 1)))
+	case int(o.count) > i.MaxSegments:
+		return v.addSplit(o, i.MaxSegments)
 	}
-	return v.addSplit(o)
+	return v.add(o)
 }
 
-// addSplit adds one packet for each datagram of a train.
-func (v *sendVector) addSplit(o outgoing) error {
-	o.runt = false
-	for i := range o.train.Count {
-		o.datagram = int32(i)
-		if err := v.add(o); err != nil {
+// addSplit adds the datagrams of o in packets of at most limit datagrams.
+func (v *sendVector) addSplit(o outgoing, limit int) error {
+	for end := o.first + o.count; o.first < end; o.first += o.count {
+		o.count = min(int32(limit), end-o.first)
+		if err := v.addTrain(o); err != nil {
 			return err
 		}
 	}
@@ -125,34 +128,32 @@ func (v *sendVector) addSplit(o outgoing) error {
 }
 
 // addAgain adds packets that were added before, here or to another vector.
-func (v *sendVector) addAgain(packets []outgoing) (err error) {
-	for i := 0; i < len(packets) && err == nil; i++ {
-		if o := packets[i]; o.datagram == wholeTrain {
-			err = v.addTrain(o)
-		} else {
-			err = v.add(o)
+func (v *sendVector) addAgain(packets []outgoing) error {
+	for _, o := range packets {
+		if err := v.addTrain(o); err != nil {
+			return err
 		}
 	}
-	return err
+	return nil
 }
 
 // add adds one packet. If there is no room, it sends the others first.
 func (v *sendVector) add(o outgoing) error {
-	parts := v.batch.Iov(o.train)
-	if o.datagram != wholeTrain {
-		v.parts = v.batch.Datagram(o.train, int(o.datagram), v.parts[:0])
-		parts = v.parts
-	}
-	if len(parts) >= batch.MaxParts { // >= because a runt needs one more
-		if err := v.flush(); err != nil { // an earlier packet may use v.joined
-			return err
-		}
-		parts = v.join(parts)
-	}
-	if v.n == len(v.msgs) || v.used+len(parts)+2 > len(v.iovs) {
+	parts := v.partsOf(o)
+	mustJoin := len(parts)+extraParts > batch.MaxParts
+	isFull := v.n == len(v.msgs) || v.used+len(parts)+extraParts > len(v.iovs)
+	if isFull || mustJoin { // An earlier packet may be using v.joined.
 		if err := v.flush(); err != nil {
 			return err
 		}
+		parts = v.partsOf(o) // If flush has split a train, it has overwritten v.parts.
+	}
+	if len(v.unsent) > 0 { // This packet must not overtake those.
+		v.unsent = append(v.unsent, o)
+		return nil
+	}
+	if mustJoin {
+		parts = v.join(parts)
 	}
 	first, h := v.used, &v.msgs[v.n].Hdr
 	head, parts, ok := v.carrier.address(v.n, h, o, parts)
@@ -174,6 +175,28 @@ func (v *sendVector) add(o outgoing) error {
 	v.pending[v.n] = o
 	v.n++
 	return nil
+}
+
+// partsOf returns the memory of a packet's datagrams. The list is valid until the next call of partsOf, join or flush.
+func (v *sendVector) partsOf(o outgoing) [][]byte {
+	all := v.batch.Iov(o.train)
+	if int(o.count) == o.train.Count {
+		return all
+	}
+	v.parts = v.parts[:0]
+	from := int(o.first) * o.train.SegmentBytes
+	end := from + int(o.bytes())
+	for _, part := range all {
+		if end <= 0 {
+			break
+		}
+		if from < len(part) {
+			v.parts = append(v.parts, part[max(from, 0):min(end, len(part))])
+		}
+		from -= len(part)
+		end -= len(part)
+	}
+	return v.parts
 }
 
 func (v *sendVector) addPart(b []byte) {
@@ -198,24 +221,16 @@ func (v *sendVector) join(parts [][]byte) [][]byte {
 }
 
 // datagrams returns the number of datagrams in the packet, without the runt.
-func (o outgoing) datagrams() uint64 {
-	if o.datagram == wholeTrain {
-		return uint64(o.train.Count)
-	}
-	return 1
-}
+func (o outgoing) datagrams() uint64 { return uint64(o.count) }
 
 // bytes returns the size of the packet without the runt.
 func (o outgoing) bytes() uint64 {
 	t := o.train
-	if o.datagram == wholeTrain {
-		return uint64(t.Bytes)
-	}
-	return uint64(min(t.SegmentBytes, t.Bytes-int(o.datagram)*t.SegmentBytes))
+	return uint64(min(int(o.count)*t.SegmentBytes, t.Bytes-int(o.first)*t.SegmentBytes))
 }
 
 // isTrain reports whether the packet has several datagrams.
-func (o outgoing) isTrain() bool { return o.datagram == wholeTrain && o.train.Count > 1 }
+func (o outgoing) isTrain() bool { return o.count > 1 }
 
 func (v *sendVector) drop(counter *uint64, o outgoing) { *counter += o.datagrams() }
 
@@ -376,25 +391,23 @@ func (v *sendVector) isStuck(tries int) bool {
 	return true
 }
 
-// waitWritable waits for space in the send buffer. It returns false if
-// SendPatience is over.
+// waitWritable waits for space in the send buffer. It returns false if SendPatience was over before the call. Even a
+// wait that times out is worth another try, because Linux reports space only when half of the buffer is free.
 func (v *sendVector) waitWritable(fd int) bool {
-	for v.waitLeft > 0 {
-		v.status.stats.SendWaits++
-		before, limit := v.waited, v.waitLeft
-		if v.plan.several {
-			limit = min(limit, max(stallLimit-v.waited, 0))
-		}
-		n, errno := v.poll(fd, limit)
-		if errno == 0 && n == 0 && limit == v.waitLeft {
-			v.waitLeft = 0
-			return false
-		}
-		if v.waitLeft -= v.waited - before; errno == 0 {
-			return true
-		}
+	if v.waitLeft <= 0 {
+		return false
 	}
-	return false
+	v.status.stats.SendWaits++
+	before, limit := v.waited, v.waitLeft
+	if v.plan.several {
+		limit = min(limit, max(stallLimit-v.waited, 0))
+	}
+	if n, errno := v.poll(fd, limit); errno == 0 && n == 0 && limit == v.waitLeft {
+		v.waitLeft = 0
+	} else {
+		v.waitLeft -= v.waited - before
+	}
+	return true
 }
 
 // pause gives the device queue time to drain. It returns false if SendPatience
@@ -433,7 +446,7 @@ func (v *sendVector) sendSplit(done int, errno syscall.Errno) error {
 
 	c := &v.status.stats
 	before := c.SentDatagrams
-	err := v.addSplit(rest[0])
+	err := v.addSplit(rest[0], 1)
 	if err == nil {
 		err = v.flush()
 	}

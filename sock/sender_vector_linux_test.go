@@ -190,6 +190,40 @@ func TestSendPatience(t *testing.T) {
 	}
 }
 
+// Linux does not report a socket as writable while more than half of its buffer is in use.
+func TestSendUsesRoomThatPollDoesNotReport(t *testing.T) {
+	k := &faulty{}
+	s := openOn(t, k, Config{Bind: home4})
+	k.onSend = times(1<<30, unix.EAGAIN)
+	k.onPoll = func([]unix.PollFd, time.Duration) (int, syscall.Errno, bool) {
+		if s.impl.(*nativeSocket).sender.status.stats.SendWaits > 0 { // Earlier polls belong to the search for absent hosts.
+			k.onSend = nil
+		}
+		return 0, 0, true
+	}
+	mustSend(t, s, batchOf(s.Local(), run(3, 1000, 0)...))
+	if st := s.Stats(); st.SentDatagrams != 3 || st.DroppedFull != 0 {
+		t.Errorf("%d datagrams sent and %d dropped, want 3 and 0", st.SentDatagrams, st.DroppedFull)
+	}
+}
+
+func TestTrainBeyondTheSocketsLimitsLeavesAsTwo(t *testing.T) {
+	for _, c := range []struct {
+		runt        Switch
+		count, size int
+	}{
+		{runt: Off, count: batch.MaxSegments, size: 200},
+		{runt: On, count: batch.MaxSegments, size: 200},
+		{runt: On, count: 50, size: batch.MaxTrainBytes / 50},
+	} {
+		s := mustOpen(t, Config{Bind: home4, DatagramBytes: 1400, Runt: c.runt})
+		mustSend(t, s, batchOf(s.Local(), run(c.count, c.size, 0)...))
+		if st := s.Stats(); st.SentDatagrams != uint64(c.count) || st.SentPackets != 2 {
+			t.Errorf("%+v: %d datagrams left in %d packets", c, st.SentDatagrams, st.SentPackets)
+		}
+	}
+}
+
 // Send returns although the socket is writable and refuses every packet.
 func TestSendNeverWritable(t *testing.T) {
 	defer hang(t)()
@@ -291,8 +325,7 @@ func TestRunt(t *testing.T) {
 			{run(5, 900, 70), false},
 			{run(1, 800, 0), false},
 			{run(62, 700, 0), true},
-			{run(63, 600, 0), false}, // one segment too many: goes one by one
-			{run(3, 64, 0), false},   // a runt would not be shorter
+			{run(3, 64, 0), false}, // a runt would not be shorter
 			{run(3, 65, 0), true},
 		} {
 			sent, want = append(sent, c.train...), append(want, c.train...)
