@@ -147,3 +147,52 @@ func TestSendersThatGiveUpHoldNobodyUp(t *testing.T) {
 		must(t, sendBlocking(ctx, newHandle(t, p), body))
 	})
 }
+
+// tryThenBlock sends as the daemon and replicas do.
+func tryThenBlock(ctx context.Context, h *evs.Handle, body []byte) error {
+	if err := h.TryMcastGroups(evs.Agreed, []evs.Group{testGroup}, body); err != evs.ErrQueueFull {
+		return err
+	}
+	return sendBlocking(ctx, h, body)
+}
+
+// passesLongFloods checks that at least nine of ten calls of try succeed beside floods of long messages.
+func passesLongFloods(t *testing.T, flood sendFunc, try func(h *evs.Handle, i int) error) {
+	hasOwnNetwork(t)
+	for _, size := range []int{40_000, 100_000, longestMessage} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				p := openNarrow(t)
+				for range 4 {
+					floodFrom(t, newHandle(t, p), flood, size)
+				}
+				time.Sleep(300 * time.Millisecond)
+				h := newHandle(t, p)
+				refused := 0
+				for i := range 100 {
+					if try(h, i) != nil {
+						refused++
+					}
+					time.Sleep(2 * time.Millisecond)
+				}
+				if refused > 10 {
+					t.Errorf("%d of 100 calls found the queue full", refused)
+				}
+			})
+		})
+	}
+}
+
+func TestJoinsDoNotWaitForLongMessages(t *testing.T) {
+	ended, cancel := context.WithCancel(context.Background())
+	cancel()
+	passesLongFloods(t, sendBlocking, func(h *evs.Handle, i int) error {
+		return h.Join(ended, evs.GroupNamed(fmt.Sprint("topic", i)))
+	})
+}
+
+func TestShortMessagesPassSendersThatTryAndThenBlock(t *testing.T) {
+	passesLongFloods(t, tryThenBlock, func(h *evs.Handle, _ int) error {
+		return h.TryMcastGroups(evs.Agreed, []evs.Group{testGroup}, make([]byte, 100))
+	})
+}
