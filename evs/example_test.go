@@ -108,6 +108,41 @@ func ExampleHandle_Receive() {
 	// safe message 1 of 1: hello, world
 }
 
+// Close makes payloads invalid, so the goroutine that reads them must end first: cancel, wait, close.
+func ExampleHandle_Close() {
+	p, h, _ := alone("example-close")
+	defer p.Close()
+	ctx, cancel := context.WithCancel(context.Background())
+	arrived := make(chan struct{}, 1)
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		buf := make([]evs.Event, 16)
+		for ctx.Err() == nil {
+			n, err := h.Receive(ctx, buf)
+			if err != nil {
+				return
+			}
+			for _, e := range buf[:n] {
+				if e.Kind == evs.Deliver {
+					arrived <- struct{}{}
+					fmt.Printf("%s\n", e.Payload) // The program may already be shutting down.
+				}
+			}
+		}
+	})
+	if err := h.McastJoined(ctx, evs.Agreed, []byte("still intact")); err != nil {
+		log.Fatal(err)
+	}
+	<-arrived
+
+	cancel()
+	reader.Wait()
+	if err := h.Close(); err != nil {
+		log.Fatal(err)
+	}
+	// Output: still intact
+}
+
 // The memory of the message is the caller's again with the event Released.
 func ExampleHandle_McastZeroCopy() {
 	p, h, g := alone("example-lend")

@@ -18,6 +18,7 @@ import (
 //	watcher.mu        a check or a change of the links; its holder may wait for the loop
 //	turn.mu           the loop, and with it the sockets and the protocol
 //	servers.running   a function of Serve
+//	state.usingEvents a replica that reads what Poll has returned
 //	local.reading     a receiving call
 //	fanout.mu         the list of handles, the configuration and the groups
 //	sendQueue.mu      messages that wait to be sent, and the reference counts of chunks
@@ -90,6 +91,11 @@ func (t *turn) run(cpus []int) error {
 		return err
 	}
 	defer unpin()
+	defer func() {
+		if t.alarm != nil {
+			t.alarm.Close()
+		}
+	}()
 	timer := time.NewTimer(restInterval) // shared by all rests, because each preemption of a poller causes a new one
 	timer.Stop()
 	for err == nil && !t.life.closing.Load() {
@@ -101,9 +107,6 @@ func (t *turn) run(cpus []int) error {
 		if !t.life.closing.Load() {
 			err = t.loop.runOnce()
 		}
-	}
-	if t.alarm != nil {
-		t.alarm.Close()
 	}
 	return err
 }
@@ -255,6 +258,17 @@ func (s *servers) run(f *fanout) {
 			s.running.Unlock()
 		}
 	}
+}
+
+// abandon releases those who wait for a function that has called runtime.Goexit, and reports whether one has. Only the
+// loop's goroutine calls it, as it ends.
+func (s *servers) abandon() bool {
+	if s.current == nil {
+		return false
+	}
+	s.current = nil
+	s.running.Unlock()
+	return true
 }
 
 // haveEvents reports whether run has something to do. Only the loop calls it.
