@@ -19,8 +19,10 @@ import "stampede/wire"
 //	datagram 2:                   |----------------- (free) ----------------|
 
 const (
-	// DefaultMinLendBytes is the size from which lending a message costs less than
-	// copying it (BenchmarkCrossover).
+	// DefaultMinLendBytes is the size from which a message is lent instead of copied.
+	// Lending can cost less from about 8 kB on (BenchmarkCrossover, which leaves out telling
+	// the program that its memory is free). But it gains little, and programs may rely
+	// on shorter messages being copied.
 	DefaultMinLendBytes = 128 << 10
 	// maxLentPieces is the largest number of pieces in one datagram. So a train of
 	// MaxSegments datagrams, with memory of their own between the pieces, has at most

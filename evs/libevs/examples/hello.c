@@ -1,5 +1,5 @@
 /*
- * Joins a group, sends it a message, and prints the first message that arrives.
+ * Joins a group, sends a message to it and to another one, and prints the first message that arrives.
  *
  *	cc hello.c $(pkg-config --cflags --libs libevs) -o hello
  */
@@ -20,9 +20,9 @@ static void deliver(hdb_handle_t handle, unsigned int sender, const void *msg, s
 int main(void)
 {
 	evs_callbacks_t callbacks = {deliver, NULL};
-	struct evs_group group = {"hello"}; /* 32 bytes; those after the name are zero */
-	char text[] = "hello, world", reason[256];
-	struct iovec message = {text, strlen(text)};
+	struct evs_group groups[] = {{"hello"}, {"greetings"}}; /* 32 bytes; those after the name are zero */
+	char head[] = "hello, ", body[] = "world", reason[256];
+	struct iovec parts[] = {{head, strlen(head)}, {body, strlen(body)}};
 	evs_handle_t evs;
 
 	cs_error_t err = evs_initialize(&evs, &callbacks);
@@ -31,10 +31,10 @@ int main(void)
 		fprintf(stderr, "hello: %s\n", reason);
 		return 1;
 	}
-	err = evs_join(evs, &group, 1);
+	err = evs_join(evs, &groups[0], 1);
 	if (err == CS_OK)
 		do
-			err = evs_mcast_joined(evs, EVS_TYPE_AGREED, &message, 1);
+			err = evs_mcast_groups(evs, EVS_TYPE_AGREED, groups, 2, parts, 2);
 		while (err == CS_ERR_TRY_AGAIN); /* the send queue is full */
 	while (err == CS_OK && received == 0)
 		err = evs_dispatch(evs, CS_DISPATCH_ONE); /* waits for an event */
