@@ -245,7 +245,7 @@ func (w *sendWorld) drawBatch() (*batch.SendBatch, streams) {
 		case 1:
 			size = batch.MaxTrainBytes / (40 + r.IntN(25))
 		case 2, 3:
-			count = 1 + r.IntN(2)
+			count = oneOf(r, 1, 3)
 			parts = (batch.MaxParts - 3 + r.IntN(6)) / count
 			size += parts
 		}
