@@ -39,8 +39,9 @@ type Event struct {
 	// program may keep and change. With HandleOptions.InParts it can be nil: see AppendParts.
 	//
 	// An embedded processor retransmits from the same memory. If it finds that changed, it logs a warning and lets
-	// another member retransmit. If none can, it leaves the configuration and joins again, and others may miss
-	// messages as after a crash. Nothing protects the other handles of the same processor from such a change, nor
+	// another member retransmit. If that fails, or the members change meanwhile, it leaves the configuration and joins
+	// again, and others may miss messages as after a crash.
+	// Nothing protects the other handles of the same processor from such a change, nor
 	// other hosts if Protocol.Checksum is off and there is no key.
 	Payload []byte
 	// Config is set in Transitional and Regular events. It must not be changed.

@@ -28,7 +28,7 @@ type originals struct {
 type tagger interface {
 	// Tag returns the tag of a datagram that has just arrived.
 	Tag(h *wire.Header, b []byte) uint64
-	// Differs reports whether b is known not to have the tag.
+	// Differs reports whether b does not match the tag.
 	Differs(b []byte, tag uint64) bool
 }
 

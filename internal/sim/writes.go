@@ -17,10 +17,10 @@ func (n *node) isolatedByWrites() bool {
 	return n.set.Writes && n.core.Counters.Aparts > n.core.Counters.Unfetched
 }
 
-// payloadWrites lets one application, or all, write into payloads in some worlds. A replica keeps its payloads, and a calm
+// payloadWrites lets one application, several or all write into payloads in some worlds. A replica keeps its payloads, and a calm
 // world must keep its configuration.
 func (g *generator) payloadWrites() {
 	if !g.shape.Calm && !g.shape.Replicas && g.chance(10) {
-		g.line("set payloads written%s", pick(g, "", " of ID", " of ID"))
+		g.line("set payloads written%s", pick(g, "", " of ID", " of "+list(g.ids[:1+g.rng.IntN(g.n)])))
 	}
 }

@@ -27,6 +27,7 @@ import (
 type isolation struct {
 	wanted    bool // whether this processor may have diverged, and must form a configuration alone before it rejoins the others
 	unfetched int  // failed attempts to form the next configuration in which a datagram of the old one could not be fetched
+	survivors int  // number of members of the old configuration that took part in the last of those attempts
 }
 
 // checkAlarm reports what the session has noticed, and isolates this processor if it must. from is
@@ -94,10 +95,17 @@ func (m *Machine) freeze(now int64) bool {
 //
 // An attempt counts if nothing was fetched for half of leastPhaseTime. The time limit of this
 // processor does not matter: the representative ends the attempt, and may have a shorter one.
+//
+// The count begins again when a member has dropped out, because that member may be the one that did not answer.
 func (m *Machine) noteUnfetched(now int64) {
 	if m.phase != recovering || m.current.session == nil || m.current.session.Recovered() || now-m.formation.attempt.fetched < m.leastPhaseTime()/2 {
 		return
 	}
+	survivors := len(m.formation.attempt.survivors)
+	if survivors < m.isolation.survivors {
+		m.isolation.unfetched = 0
+	}
+	m.isolation.survivors = survivors
 	const enough = 2
 	if m.isolation.unfetched++; m.isolation.unfetched == enough {
 		m.Counters.Unfetched++

@@ -42,18 +42,14 @@ func (s *Sealer) Tag(h *wire.Header, b []byte) uint64 {
 	return s.computeTag(s.active, b)
 }
 
-// Differs reports whether the Stream datagram b is known not to have a short tag. It uses the tag's own key, which need
-// not be the one that seals.
+// Differs reports whether the Stream datagram b does not match a short tag. It uses the tag's own key, which need not
+// be the one that seals. Nothing matches a tag whose key was dropped; see renewTags.
 func (s *Sealer) Differs(b []byte, tag uint64) bool {
 	k := s.findKey(keyOfTag(tag))
-	if k < 0 {
-		return false
-	}
-	actual := s.computeTag(k, b)
-	return actual != 0 && actual != tag
+	return k < 0 || s.computeTag(k, b) != tag
 }
 
-// computeTag returns the short tag of b with s.keys[k], or 0 if its configuration has ended. If b has changed, this uses
+// computeTag returns the short tag of b with s.keys[k], or 0 if its header names no member. If b has changed, this uses
 // a nonce twice, so neither the ciphertext nor the tag may leave the host.
 func (s *Sealer) computeTag(k int, b []byte) uint64 {
 	var h wire.Header
@@ -69,18 +65,16 @@ func (s *Sealer) computeTag(k int, b []byte) uint64 {
 }
 
 // renewTags replaces the tags of a key that is about to be dropped, because they could not be checked afterwards.
+// A datagram that has changed keeps its tag, and so fails all later checks.
 func (s *Sealer) renewTags(dropped ID) {
+	s.opened = openedStream{}
 	if s.Keeper == nil {
 		return
 	}
 	s.Keeper.RenewTags(func(b []byte, tag uint64) uint64 {
-		if keyOfTag(tag) != dropped {
+		if keyOfTag(tag) != dropped || s.Differs(b, tag) {
 			return tag
 		}
-		renewed := s.computeTag(s.active, b)
-		if s.Differs(b, tag) {
-			return renewed ^ 1 // A datagram that has changed must fail later checks, too.
-		}
-		return renewed
+		return s.computeTag(s.active, b)
 	})
 }

@@ -54,4 +54,7 @@ func TestTagIsThatOfTheArrival(t *testing.T) {
 	if tag := to.Tag(&h, inPieces); to.Differs(inPieces, tag) || !to.Differs(whole, tag) {
 		t.Error("the datagram in pieces has a wrong tag")
 	}
+	if !to.Differs(make([]byte, len(inPieces)), to.Tag(&h, inPieces)) {
+		t.Error("a datagram matches its tag although even its header was cleared")
+	}
 }
