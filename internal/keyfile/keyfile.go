@@ -105,7 +105,7 @@ func CheckPath(dir, path string) error {
 func mayBeSecret(word string) bool {
 	const upper, lower, digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZ", "abcdefghijklmnopqrstuvwxyz", "0123456789"
 	return len(word) >= 20 && strings.Trim(word, upper+lower+digits+"+/='\"") == "" &&
-		strings.ContainsAny(word, upper) && strings.ContainsAny(word, lower) && strings.ContainsAny(word, digits)
+		strings.ContainsAny(word, upper) && strings.ContainsAny(word, lower) && strings.ContainsAny(word, digits+"=")
 }
 
 // CheckRestart returns an error if a processor that reads the file at path at its next start

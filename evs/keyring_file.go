@@ -1,0 +1,56 @@
+package evs
+
+import (
+	"cmp"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"stampede/internal/keyfile"
+)
+
+// keyFileCheck compares a key file with the valid keys of a processor, and remembers the result. It never adopts the
+// file's keys, because an old copy of the file would then revive a dropped key. It is safe for concurrent use, and
+// only check waits for the file.
+type keyFileCheck struct {
+	valid   atomic.Pointer[[]string] // IDs of the valid keys, with the one in use first
+	problem atomic.Pointer[error]    // result of the last check; nil if the file was right
+
+	mu   sync.Mutex // serializes checks, so that an older result cannot replace a newer one
+	path string     // file that the next start will read; "" if the keys are not from a key file
+}
+
+func (f *keyFileCheck) setValid(ids []string) { f.valid.Store(&ids) }
+
+// check returns an error if the file does not match the valid keys. Unless path is empty, it names the file from now on.
+func (f *keyFileCheck) check(path string) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.path == "" {
+		return nil
+	}
+	f.path = cmp.Or(path, f.path)
+	err := keyfile.CheckRestart(f.path, *f.valid.Load())
+	if err == nil {
+		f.problem.Store(nil)
+		return nil
+	}
+	err = fmt.Errorf("%w. To change to a new key, run stampede keys add %s on each host, "+
+		"and then stampede keys use NEW and stampede keys drop OLD on one", err, f.path)
+	f.problem.Store(&err)
+	return err
+}
+
+// CheckKeyFile returns an error if a processor that starts with the key file could not continue with the present keys.
+// Unless path is empty, it replaces Config.KeyFile in this and all later checks. It does not wait for the loop.
+func (x processorInternals) CheckKeyFile(path string) error {
+	return x.p.turn.loop.keys.file.check(path)
+}
+
+// KeyFileProblem returns what CheckKeyFile or a change of the keys has last found wrong with the key file, or "".
+func (x processorInternals) KeyFileProblem() string {
+	if err := x.p.turn.loop.keys.file.problem.Load(); err != nil {
+		return (*err).Error()
+	}
+	return ""
+}

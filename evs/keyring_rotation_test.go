@@ -1,0 +1,199 @@
+//go:build !exported
+
+package evs_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+	"stampede/internal/keyfile"
+	"stampede/internal/protocol/seal"
+	"stampede/internal/testkit/testenv"
+)
+
+// rotation is a simulated cluster that changes from keyA to keyB. Each host has its own key file.
+type rotation struct {
+	t     *testing.T
+	c     *evstest.Cluster
+	dir   string
+	hosts []evs.ProcessorID // all but staleHost
+	ps    map[evs.ProcessorID]*evs.Processor
+}
+
+// staleHost has missed the rotation, and has only keyA.
+const staleHost evs.ProcessorID = 6
+
+var (
+	keyA, keyB = seal.Key{1}, seal.Key{2}
+	idA, idB   = keyA.ID().String(), keyB.ID().String()
+)
+
+// newRotation starts n hosts with these keys.
+func newRotation(t *testing.T, c *evstest.Cluster, n int, keys ...seal.Key) *rotation {
+	r := &rotation{t: t, c: c, dir: t.TempDir(), ps: map[evs.ProcessorID]*evs.Processor{}}
+	for id := evs.ProcessorID(1); int(id) <= n; id++ {
+		r.hosts = append(r.hosts, id)
+		r.write(id, keys...)
+		r.start(id)
+	}
+	time.Sleep(2 * time.Second)
+	return r
+}
+
+func (r *rotation) file(id evs.ProcessorID) string { return filepath.Join(r.dir, fmt.Sprint(id)) }
+
+func (r *rotation) write(id evs.ProcessorID, keys ...seal.Key) {
+	must(r.t, os.WriteFile(r.file(id), keyfile.Format(keys...), 0o600))
+}
+
+func (r *rotation) start(id evs.ProcessorID) {
+	config := r.c.Config(id)
+	config.Logger = slog.New(slog.DiscardHandler)
+	config.KeyFile = r.file(id)
+	p, err := evs.New(config)
+	must(r.t, err)
+	r.t.Cleanup(func() { p.Close() })
+	must(r.t, p.Start(r.t.Context()))
+	r.ps[id] = p
+}
+
+func (r *rotation) restart(id evs.ProcessorID) {
+	r.ps[id].Close()
+	time.Sleep(time.Second)
+	r.start(id)
+}
+
+func (r *rotation) heal() {
+	r.c.Heal()
+	time.Sleep(3 * time.Second)
+}
+
+func (r *rotation) anyHost() evs.ProcessorID { return r.hosts[r.c.Rand.IntN(len(r.hosts))] }
+
+// disturb may cause a fault. It reports whether that was a restart.
+func (r *rotation) disturb(mayRestart bool) (restarted bool) {
+	switch r.c.Rand.IntN(8) {
+	case 0:
+		if mayRestart {
+			r.restart(r.anyHost())
+			restarted = true
+		}
+	case 1:
+		side := []evs.ProcessorID{r.anyHost(), r.anyHost()}
+		if r.c.Rand.IntN(2) == 0 && r.ps[staleHost] != nil {
+			side = append(side, staleHost)
+		}
+		r.c.Partition(side...)
+	case 2, 3:
+		r.c.Heal()
+	case 4:
+		r.c.Pause(time.Second, r.anyHost())
+	}
+	time.Sleep(time.Duration(r.c.Rand.IntN(700)) * time.Millisecond)
+	return restarted
+}
+
+// command changes the keys at any host. If that fails, it repairs the network and tries again, as an operator would.
+func (r *rotation) command(change func(*evs.Processor, context.Context, string) error, id string) {
+	var err error
+	for range 3 {
+		if err = change(r.ps[r.anyHost()], r.t.Context(), id); err == nil {
+			return
+		}
+		r.heal()
+	}
+	r.t.Fatal(err)
+}
+
+// wantTogether checks that the hosts are in one configuration, and encrypt with a key.
+func (r *rotation) wantTogether(key string) {
+	r.t.Helper()
+	for _, id := range r.hosts {
+		members, err := r.ps[id].Keys(r.t.Context())
+		must(r.t, err)
+		if len(members) != len(r.hosts) || slices.ContainsFunc(members, func(m evs.MemberKeys) bool { return m.Keys[0] != key }) {
+			r.t.Errorf("processor %d has the members %v and the keys %v, want %v with key %s", id, members, keysOf(r.t, r.ps[id], id), r.hosts, key)
+		}
+	}
+}
+
+func TestLoneMemberKeepsTheNewKey(t *testing.T) {
+	for _, learnsFromBeacon := range []bool{false, true} {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			r := newRotation(t, c, 2, keyA, keyB)
+			if learnsFromBeacon {
+				c.Partition(1)
+				time.Sleep(2 * time.Second)
+			}
+			use(t, r.ps[2], idB)
+			r.heal()
+			r.write(staleHost, keyA)
+			r.start(staleHost)
+			r.write(2, keyB)
+			r.restart(2)
+			r.heal()
+			r.wantTogether(idB)
+		})
+	}
+}
+
+func TestHostThatRotatedAloneReturnsByUseKey(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r := newRotation(t, c, 3, keyA)
+		c.Partition(3)
+		time.Sleep(2 * time.Second)
+		r.write(3, keyA, keyB)
+		addEverywhere(t, []*evs.Processor{r.ps[3]}, r.file(3))
+		use(t, r.ps[3], idB)
+		r.heal()
+		keysAre(t, []*evs.Processor{r.ps[3]}, idB, idA)
+		use(t, r.ps[3], idA)
+		r.heal()
+		r.wantTogether(idA)
+	})
+}
+
+// The five steps of docs/daemon.md end with all hosts together, despite restarts, cuts, pauses and a stale host.
+func TestRotationSurvivesRandomFaults(t *testing.T) {
+	testenv.Long(t)
+	for world := range 40 {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			r := newRotation(t, c, 3+c.Rand.IntN(3), keyA)
+			for _, id := range r.hosts {
+				r.write(id, keyA, keyB)
+				addEverywhere(t, []*evs.Processor{r.ps[id]}, r.file(id))
+				r.disturb(true)
+			}
+			r.command((*evs.Processor).UseKey, idB)
+			hasStale := world%4 != 0
+			if hasStale {
+				r.heal()
+				r.write(staleHost, keyA)
+				r.start(staleHost)
+			}
+			mayRestart := true
+			disturb := func() {
+				if r.disturb(mayRestart) && hasStale {
+					mayRestart = false // The manual warns that a second restart can lock a host out.
+				}
+			}
+			for _, id := range r.hosts {
+				disturb()
+				r.write(id, keyB)
+			}
+			disturb()
+			r.command((*evs.Processor).DropKey, idA)
+			disturb()
+			r.heal()
+			r.wantTogether(idB)
+		})
+	}
+}
