@@ -153,7 +153,8 @@ func keysDropVerb() *cobra.Command {
 encrypted with it is then refused. If some daemon still encrypts with the key,
 nothing changes, and the error names its processor. A daemon that is not in the
 configuration at the moment can come back only if it has the key in use: a
-warning names those that are expected, or that vote in a service.`,
+warning names those that are expected, or that vote in a service. Such a daemon
+still accepts the dropped key, so repeat this command when it is back.`,
 		Example: `  stampede keys drop 0d1e77c3`,
 	})
 }
@@ -186,6 +187,10 @@ func keyVerb(name string, c *cobra.Command) *cobra.Command {
 		}
 		if err == nil && changed.Problem == "" {
 			changed.Problem = r.lockoutWarning(ctx)
+		}
+		if name == "drop" && changed.Problem != "" {
+			changed.Problem += fmt.Sprintf("; an absent host still accepts key %s: remove it from that host's key file, "+
+				"and repeat stampede keys drop when the host is back", changed.Key)
 		}
 		if err == nil && r.json {
 			return r.object(changed)

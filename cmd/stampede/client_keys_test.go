@@ -8,6 +8,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -73,6 +74,8 @@ func TestKeys(t *testing.T) {
 	if text := ds[1].prints(t, "keys", "list"); strings.Count(text, second+", "+first) != 3 || strings.Contains(text, "warning") {
 		t.Error(text)
 	}
+	warning = strings.TrimSpace(warning) + "; an absent host still accepts key " + first +
+		": remove it from that host's key file, and repeat stampede keys drop when the host is back\n"
 	if text := ds[0].prints(t, "keys", "drop", first); text != warning {
 		t.Errorf("%q, want %q", text, warning)
 	}
@@ -84,6 +87,7 @@ func TestKeys(t *testing.T) {
 		t.Error(text)
 	}
 	fails("key "+first+" was dropped", "keys", "add")
+	rig.Until(t, "another daemon warns of its key file", func() bool { return strings.Contains(ds[2].prints(t, "status"), "key file") })
 	write("key", "second")
 	if text := ds[0].prints(t, "keys", "list"); strings.Contains(text, "warning") {
 		t.Error(text)

@@ -1,0 +1,124 @@
+package daemon
+
+import (
+	"cmp"
+	"errors"
+	"testing"
+
+	"stampede/evs"
+	"stampede/evs/replica"
+	"stampede/internal/replication"
+	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
+)
+
+const administrator = 65532 // a user
+
+func protecting(services ...string) Policy {
+	return Policy{Replica: Accounts{UIDs: []uint32{servant}}, Admin: Accounts{UIDs: []uint32{administrator}}, Protected: services}
+}
+
+// The rule holds although the service has no replica, by which the daemon could recognize it.
+func TestProtectedServiceRefusesOnEveryPath(t *testing.T) {
+	testenv.NeedRoot(t)
+	question := func(q replication.Question, answers string) []byte {
+		g := evs.GroupNamed(answers)
+		return append([]byte{0, byte(q)}, g[:]...)
+	}
+	status := question(replication.AskStatus, "answers")
+	withBothTransports(t, func(t *testing.T, r *rig) {
+		r.s.setPolicy(protecting("lock", "kv"))
+		r.openToAll()
+		ctx := testContext(t)
+		paths := map[string]func(*evs.Handle, []evs.Group, []byte) error{
+			"confirmed": func(h *evs.Handle, to []evs.Group, m []byte) error {
+				_, err := h.McastConfirmed(ctx, evs.Agreed, to, m)
+				return err
+			},
+			"zero copy": func(h *evs.Handle, to []evs.Group, m []byte) error {
+				_, err := h.McastZeroCopy(ctx, evs.Agreed, to, [][]byte{m})
+				return err
+			},
+			"two groups": func(h *evs.Handle, to []evs.Group, m []byte) error {
+				return h.McastGroups(ctx, evs.Unordered, []evs.Group{group, to[0]}, m)
+			},
+			"after a question": func(h *evs.Handle, to []evs.Group, m []byte) error {
+				return cmp.Or(h.McastGroups(ctx, evs.Agreed, to, status), h.McastGroups(ctx, evs.Agreed, to, m))
+			},
+		}
+		for _, c := range []struct {
+			uid     int
+			to      string
+			message []byte
+			want    error
+		}{
+			{stranger, "kv#all", status, nil},
+			{stranger, "kv2#time", []byte("x"), nil},
+			{stranger, "kv", []byte("x"), nil},
+			{stranger, "room#1", []byte{0}, nil},
+			{stranger, "kv#all", []byte("x"), evs.ErrDenied},
+			{stranger, "kv#all", []byte{0}, evs.ErrDenied},
+			{stranger, "kv#2", []byte{1}, evs.ErrDenied},
+			{stranger, "kv#time", status, evs.ErrDenied},
+			{stranger, "kv#all", question(replication.AskStop, "answers"), evs.ErrDenied},
+			{stranger, "kv#all", question(replication.AskStatus, "lock#end"), evs.ErrDenied},
+			{stranger, "kv#all", question(replication.AskStatus, "\xff\x63"), evs.ErrDenied},
+			{stranger, "other#all", question(replication.AskStatus, "kv#end"), evs.ErrDenied},
+			{servant, "kv#time", make([]byte, 9), nil},
+			{servant, "kv#1", question(replication.AskVoters, "answers"), evs.ErrDenied},
+			{administrator, "kv#1", question(replication.AskStop, "kv#end"), nil},
+		} {
+			for name, send := range paths {
+				h := r.dialAs(c.uid)
+				if err := cmp.Or(send(h, []evs.Group{evs.GroupNamed(c.to)}, c.message), h.Flush(ctx)); !errors.Is(err, c.want) {
+					t.Errorf("%s: uid %d sends %q to %s: %v, want %v", name, c.uid, c.message, c.to, err, c.want)
+				}
+				h.Close()
+			}
+		}
+		for uid, want := range map[int]error{stranger: evs.ErrDenied, servant: nil, administrator: nil} {
+			if err := r.dialAs(uid).Join(ctx, group, evs.GroupNamed("kv#all")); !errors.Is(err, want) {
+				t.Errorf("uid %d joins: %v, want %v", uid, err, want)
+			}
+		}
+	})
+}
+
+func TestReloadDisconnectsThoseExcludedFromAService(t *testing.T) {
+	testenv.NeedRoot(t)
+	bubble.Run(t, func(t *testing.T) {
+		policy := Policy{Admin: Accounts{UIDs: []uint32{stranger}}}
+		r := newRig(t, ServerOptions{Policy: policy, Reload: func() (Policy, []string, error) { return policy, nil, nil }})
+		r.openToAll()
+		ctx := testContext(t)
+		must(t, r.service("kv"))
+		listener, bystander, sender := r.dialAs(stranger), r.dialAs(stranger), r.dialAs(servant)
+		must(t, listener.Join(ctx, evs.GroupNamed("kv#all")))
+		var monitor *evs.Handle
+		r.as(stranger, func() { monitor = r.dial(evs.HandleOptions{AllGroups: true}) })
+		tellTime := func() error {
+			_, err := sender.McastConfirmed(ctx, evs.Agreed, []evs.Group{evs.GroupNamed("kv#time")}, []byte("x"))
+			return err
+		}
+
+		policy = protecting("kv")
+		_, err := r.s.Reload()
+		must(t, err)
+		for name, h := range map[string]*evs.Handle{"listener": listener, "monitor": monitor} {
+			if err := h.Flush(ctx); !errors.Is(err, evs.ErrDenied) {
+				t.Errorf("the %s has the error %v", name, err)
+			}
+		}
+		_, err = replica.StatusOf(ctx, bystander, "kv", 1)
+		must(t, err)
+		must(t, tellTime())
+
+		policy.Replica = Accounts{UIDs: []uint32{0}}
+		_, err = r.s.Reload()
+		must(t, err)
+		eventually(t, "the end of the replica", func() bool { return !r.s.hasService("kv") })
+		if err := tellTime(); !errors.Is(err, evs.ErrDenied) {
+			t.Errorf("a former replica user sends: %v", err)
+		}
+	})
+}
