@@ -18,7 +18,7 @@ type local struct {
 	events
 	queue    *core.Queue
 	room     core.Room
-	claims   core.Claimant
+	tickets  core.TicketHolder
 	pool     *batch.Pool
 	sent     uint64           // sequence number of the last message that Send has accepted
 	returned []batch.Datagram // sent datagrams that are no longer needed; freed one Step later, as the last output may use their memory
@@ -68,7 +68,7 @@ func (l *local) send(g Guarantee, message []byte) (uint64, error) {
 			ErrTooLarge, len(message), l.config.MaxMessageBytes)
 	}
 	if !l.room.Fits(len(message)) {
-		granted := l.room.Claim(l.now(), &l.claims, len(message))
+		granted := l.room.TakeTicket(l.now(), &l.tickets, len(message))
 		if !granted {
 			return 0, ErrQueueFull
 		}
@@ -77,7 +77,7 @@ func (l *local) send(g Guarantee, message []byte) (uint64, error) {
 	if err != nil {
 		return 0, ErrQueueFull // the other errors were excluded above
 	}
-	l.room.EndClaim(&l.claims, len(message))
+	l.room.EndTicket(&l.tickets, len(message))
 	l.room.NoteQueued(number, len(message))
 	l.sent, l.wake = number, l.queue.NoteAppended() || l.wake
 	return number, nil
