@@ -76,14 +76,19 @@ func (b *content) pending() int {
 	return b.waiting + int(b.cohort.readers.Load())
 }
 
-// call is a call of Do, DoAs, NewClient or Read.
-type call struct {
+// request is what a caller asks for.
+type request struct {
 	command        []byte
 	kind           callKind
 	client, number uint64                  // ID of the client and its sequence number for the command; 0 except in calls of DoAs
 	session        *replication.SessionKey // key of the outside client's session that the call opens or retires; nil for other calls
 	identity       string                  // of the session that the call opens
+}
 
+// call is a call of Do, DoAs, NewClient or Read. It is never copied to a stack: the stacks of a thousand callers do
+// not stay in the CPU's caches, so each byte of them costs time.
+type call struct {
+	request
 	ticket admission.Ticket[*call]
 	batch  *batch
 	done   chan struct{} // gets one value when the call has its result or error, unless it is in a cohort
@@ -115,6 +120,15 @@ func (c *call) isAnswered() bool {
 	default:
 		return c.cohort != nil && c.cohort.answered.Load()
 	}
+}
+
+// reset prepares a call that has returned for its next use.
+func (c *call) reset() {
+	done := c.done
+	copies := c.copies
+	*c = call{}
+	c.done = done
+	c.copies = copies
 }
 
 // size returns the room that a call takes in its batch.

@@ -29,7 +29,7 @@ func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
 		{name: "the last one has given up", answered: 3, abandoned: 1, returned: 2},
 		{name: "a lone caller", answered: 1},
 		{name: "slow callers", answered: 3, next: call{ticket: admission.Ticket[*call]{Began: int64(time.Millisecond)}}},
-		{name: "a full batch", answered: 3, next: call{command: make([]byte, batching.BatchBytes)}},
+		{name: "a full batch", answered: 3, next: call{request: request{command: make([]byte, batching.BatchBytes)}}},
 	} {
 		var l callers
 		l.init(1<<20, true, nil)
@@ -42,6 +42,12 @@ func TestCommandsAreHeldOnlyWhileCallersWakeUp(t *testing.T) {
 			l.noteReturn(call)
 		}
 		l.add(&c.next)
+		if collects := l.commands.Collects(c.next.ticket.Began); collects != c.held {
+			t.Errorf("%s: the lane collects: %t", c.name, collects)
+		}
+		if l.commands.Collects(int64(time.Second)) {
+			t.Errorf("%s: the lane collects after the end of its hold", c.name)
+		}
 		if _, reason := l.batches.Next(c.next.ticket.Began, readyCore{}, batching.Stepped); (reason == batching.Hold) != c.held {
 			t.Errorf("%s: the command waits for %v", c.name, reason)
 		}

@@ -25,7 +25,7 @@ import (
 // Do does not keep the command. The result is the caller's; a short one shares 4 KiB of memory with other results.
 // To keep many commands in flight from one goroutine, use a [Stream].
 func (r *Replica) Do(ctx context.Context, command []byte) ([]byte, error) {
-	return r.driver.call(ctx, call{kind: do, command: command})
+	return r.driver.call(ctx, &request{kind: do, command: command})
 }
 
 // ClientID names a client of DoAs. It is unique only within one history of the service: see [Replica.DoAs].
@@ -34,7 +34,7 @@ type ClientID uint64
 // NewClient returns a client for DoAs. The service knows it at all replicas, and remembers the 10,000 clients that were
 // used last.
 func (r *Replica) NewClient(ctx context.Context) (ClientID, error) {
-	result, err := r.driver.call(ctx, call{kind: newClient})
+	result, err := r.driver.call(ctx, &request{kind: newClient})
 	if err != nil {
 		return 0, err
 	}
@@ -62,7 +62,7 @@ func (r *Replica) DoAs(ctx context.Context, c ClientID, number uint64, command [
 	case number == 0:
 		return nil, fmt.Errorf("%w: the first number is 1", ErrOldNumber)
 	}
-	return r.driver.call(ctx, call{kind: doAs, command: command, client: uint64(c), number: number})
+	return r.driver.call(ctx, &request{kind: doAs, command: command, client: uint64(c), number: number})
 }
 
 // Read calls f when this replica has applied all commands that were answered anywhere before Read was called. f
@@ -130,7 +130,7 @@ func (r *Replica) Peek(f func()) {
 // openSession opens a session for an outside client.
 func (r *Replica) openSession(ctx context.Context, identity string) (key replication.SessionKey, err error) {
 	rand.Read(key.Secret[:])
-	result, err := r.driver.call(ctx, call{kind: openSession, session: &key, identity: identity})
+	result, err := r.driver.call(ctx, &request{kind: openSession, session: &key, identity: identity})
 	if err != nil {
 		return replication.SessionKey{}, err
 	}
@@ -149,7 +149,7 @@ func (r *Replica) sessionOwner(ctx context.Context, key replication.SessionKey) 
 
 // retireSession closes a session, and returns the number of its last applied command. It can be repeated.
 func (r *Replica) retireSession(ctx context.Context, key replication.SessionKey) (last uint64, err error) {
-	result, err := r.driver.call(ctx, call{kind: retireSession, session: &key})
+	result, err := r.driver.call(ctx, &request{kind: retireSession, session: &key})
 	if err != nil {
 		return 0, err
 	}

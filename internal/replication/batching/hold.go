@@ -49,6 +49,10 @@ func (l *Lane[T]) HoldForReaders(now int64, readers int) bool {
 // Held reports whether the lane submits only full batches.
 func (l *Lane[T]) Held() bool { return l.heldUntil != 0 }
 
+// Collects reports whether the lane's batch still waits for the end of a hold. If it does after a further request,
+// Scheduler.Next need not follow that request.
+func (l *Lane[T]) Collects(now int64) bool { return l.state == held && now < l.heldUntil }
+
 // Release ends the hold, if there is one. The last batch of a stream then counts as full, because its program has sent
 // all that it has. In a lane of the kind Calls it stays open: the callers of a batch that is under way may join it.
 func (l *Lane[T]) Release() {
