@@ -17,7 +17,7 @@ func TestFilesOfRoot(t *testing.T) {
 	dir := t.TempDir()
 	mustOpen(t, dir, replication.Stored{}).Close()
 	const user = 12345
-	for _, name := range []string{"", "/lock", "/log-1", "/log-2"} {
+	for _, name := range []string{"", "/lock", "/log-1"} {
 		if err := os.Chown(dir+name, user, user); err != nil {
 			t.Fatal(err)
 		}

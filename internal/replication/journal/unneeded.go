@@ -27,10 +27,26 @@ func (j *Journal) unneeded() (unneeded []string) {
 func (j *Journal) removeIncomplete(prefix string) {
 	names, _ := j.disk.List()
 	for _, name := range names {
-		if strings.HasPrefix(name, prefix) && strings.HasSuffix(name, incomplete) && name != tokenName {
+		if strings.HasPrefix(name, prefix) && isIncomplete(name) {
 			j.disk.Remove(name)
 		}
 	}
+}
+
+// isIncomplete reports whether a name has the form log-1.new, spare-log-1.new or snapshot-700-1.new. Other files with
+// that suffix are the token, or belong to the operator or the program.
+func isIncomplete(name string) bool {
+	name, ok := strings.CutSuffix(name, incomplete)
+	if !ok {
+		return false
+	}
+	i := strings.LastIndexByte(name, '-')
+	if i < 0 {
+		return false
+	}
+	stem := name[:i]
+	_, ok = numbered(name[i:], "-")
+	return ok && (stem == "log" || stem == sparePrefix+"log" || isSnapshotName(stem))
 }
 
 // removeReplaced is called when the journal is opened. It removes the log files and snapshots that the present snapshot has

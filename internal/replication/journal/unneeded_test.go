@@ -147,3 +147,23 @@ func TestFullDiskStartsWithoutTheFilesThatWouldWait(t *testing.T) {
 		}
 	}
 }
+
+func TestStartRemovesOnlyItsOwnIncompleteFiles(t *testing.T) {
+	own := []string{"log-9.new", "spare-log-3.new", "snapshot-700-12.new"}
+	others := []string{
+		tokenName, ".new", "key.new", "kv.backup.1234.new", "kv-1.new", "log-.new", "log-01.new", "log-level.new",
+		"log-1.gz.new", "log-1-2.new", "snapshot-7.new", "snapshot-2030-01.new", "snapshot-copy-1.new", "spare-key.new",
+	}
+	s := newScript(t)
+	all := slices.Concat(own, others)
+	for _, name := range all {
+		_, err := s.disk.Create(name)
+		testenv.Must(t, err)
+	}
+	testenv.Must(t, s.open())
+	for _, name := range all {
+		if removed := s.disk.names[name] == nil; removed != slices.Contains(own, name) {
+			t.Errorf("%s is removed: %v", name, removed)
+		}
+	}
+}
