@@ -77,11 +77,13 @@
 //     replica reads its directory, and gets from the others what it has missed. You need not do anything.
 //   - The network breaks into parts: the part with a majority of the voters goes on. Commands in other parts wait until
 //     the network is whole again, or return ErrNoQuorum if Options.NoWait is set. Peek still works there.
-//   - The power fails everywhere: start all again, in any order. They go on when a majority is there.
+//   - The power fails everywhere: start all again, in any order. They go on when a majority is there. If you doubt a
+//     disk, start its replica only when the others have a majority without it.
 //   - A disk is lost or damaged: keep what is left, and start the replica with an empty directory and without
 //     Options.Voters. It gets the state from the others, and does not count as a voter until it has it.
 //     Never put back a copy of a directory: such a replica has forgotten what it has promised to
-//     others, and an answered command could be lost.
+//     others, and an answered command could be lost. The same holds for an earlier directory, as on a volume that was not
+//     mounted, once the replica has received the state from others: see Options.Dir.
 //   - A disk is full or cannot write, or the directory is removed: the replica ends with an error, see [Replica.Wait]. The others go on.
 //   - A daemon ends: so do the replicas at it. When it runs again, close them, dial it, and open them with the same Machine.
 //   - A majority is lost for good: the service answers no commands, and Status says which voters are missing. If at least one
@@ -142,6 +144,9 @@
 // When no replica has Status.SnapshotDue, a later program may drop the old rules and raise MinVersion.
 //
 // # Memory
+//
+// The program shares no memory with the log or with other replicas, unless it sets Options.ReadOnlyCommands. Commands,
+// results, events, checkpoints and lists of voters are copied in both directions.
 //
 // With Options.Dir, the memory for the log depends neither on the state nor on Options.LogBytes:
 //

@@ -145,5 +145,5 @@ func (o *origin) restore(ctx context.Context, m Machine) (err error) {
 		return fmt.Errorf("a replica has used this Machine before, and the state that it had at first is not known: %w; give Open a new Machine", o.err)
 	}
 	defer guardMachine().end(&err)
-	return m.Restore(bytes.NewReader(o.state.Bytes()))
+	return m.Restore(bytes.NewReader(bytes.Clone(o.state.Bytes()))) // The reader's WriteTo hands out its memory.
 }

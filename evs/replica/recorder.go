@@ -22,7 +22,7 @@ type Recorder struct {
 }
 
 // Step runs one step of m, and returns its result. If Index or Emitted are 0 in s, they continue from the last step.
-// Version 0 stands for 1.
+// Version 0 stands for 1. Unlike a replica, Step copies neither the command nor the result.
 func (r *Recorder) Step(m Stepper, s Step, command []byte) []byte {
 	if s.Cause == Alarm {
 		r.Alarm = time.Time{}

@@ -37,8 +37,10 @@ import (
 type Machine interface {
 	// Apply changes the state as the command says, and returns the result for the caller of Do.
 	// Both may depend on nothing but the state and the command: not on the time, on chance, on
-	// the order of a map, or on this host. An error is a result like any other. The command must not be
-	// changed; copy the parts of it that the state keeps, because it is part of a longer block of memory.
+	// the order of a map, or on this host. An error is a result like any other.
+	//
+	// The Machine owns the command, and may keep it. It may also change it, unless Options.ReadOnlyCommands is set.
+	// Commands share blocks of memory, so copy the parts that the state keeps for long, or their blocks cannot be freed.
 	// The result is copied, so the next call may use its memory again.
 	Apply(command []byte) (result []byte)
 	// Snapshot writes the state, and must not change it. Meanwhile this replica applies no commands and
@@ -86,6 +88,10 @@ type Options struct {
 	// Dir is the directory for the log and the snapshots. It is made if it does not exist. Its disk needs room for
 	// 500 MB and five times the state, and for the log that arrives during Restore: see LogBytes.
 	//
+	// A replica cannot tell a volume that is not mounted from a lost disk: it warns, and gets the state from the others.
+	// To make Open fail instead, let Dir be a symbolic link to a directory inside the volume, or a subdirectory of a
+	// mount point to which the program cannot write.
+	//
 	// If Dir is empty, everything is kept in memory: then a command is answered when
 	// a majority of the voters has it in memory, and is lost if a majority ends at the same time.
 	Dir string
@@ -120,7 +126,13 @@ type Options struct {
 	// MaxConnections is how many connections of outside clients the replica serves, on all its listeners together. At
 	// the limit, idle connections of a client.Reader give way to new ones. Default: 1,024. Each connection needs a file
 	// descriptor and memory (see Serve), and the heartbeats of 1,000 idle sessions take about 0.4 of a core.
+	//
+	// Busy Readers do not give way, and can take all connections. Allow 16 for each, or 48 if answers are long.
 	MaxConnections int
+	// ReadOnlyCommands declares that the Machine never changes a command, not even one that it has kept. Apply and Step
+	// then get the memory of the log instead of a copy, which is faster for commands of several kB. Nothing checks
+	// this: a write would silently corrupt the log, and the replicas that catch up from it.
+	ReadOnlyCommands bool
 }
 
 // Errors that a program can tell apart with errors.Is.
@@ -233,7 +245,7 @@ func Open(ctx context.Context, h *evs.Handle, m Machine, o Options) (*Replica, e
 // assemble connects the parts.
 func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	life, d := &r.lifetime, &r.driver
-	r.store = store{dir: o.Dir, service: r.name, self: r.self, suspect: make(chan struct{}, 1)}
+	r.store = store{log: r.log, dir: o.Dir, service: r.name, self: r.self, suspect: make(chan struct{}, 1)}
 	r.sender = sender{
 		lifetime: life, service: r.name, handle: r.handle.Handle, store: &r.store,
 		wake: make(chan struct{}, 1), groups: map[uint32][]evs.Group{},
@@ -250,6 +262,7 @@ func (r *Replica) assemble(m Machine, origin *origin, o *Options) {
 	r.machine = machine{
 		lifetime: life, stateLock: &origin.lock, driver: d, store: &r.store, disk: &r.disk, queue: d.toMachine,
 		m: m, origin: origin, self: r.self, life: rand.Uint64(), logBytes: cmp.Or(o.LogBytes, logBytes),
+		readOnlyCommands: o.ReadOnlyCommands,
 	}
 	r.machine.tx.keeper, _ = m.(Keeper)
 	r.machine.integrity.verifier, _ = m.(Verifier)

@@ -17,7 +17,12 @@ import (
 )
 
 // Access is what one connection may do. The zero value allows nothing. The functions run on the connection's goroutines, and must
-// not keep their arguments. A panic in one of them is logged, and counts as a refusal.
+// not keep their arguments. They may change them, which affects nothing else. A panic in one of them is logged, and counts
+// as a refusal.
+//
+// A connection keeps its Access, also if its certificate expires or is revoked, and Topic is asked only once about the
+// topics that a follower names. To revoke a client, first let the function that Serve was given refuse it. Then close
+// each net.Conn that this function has got for that client.
 type Access struct {
 	// Command reports whether a command may enter the log. Refusing one ends its session. Validate commands here, because one that
 	// makes the machine panic ends every replica, again at each restart. If Command is nil, the connection cannot have a session.

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -15,6 +16,7 @@ import (
 type commandStream struct {
 	*connection
 	pipeline *pipeline
+	scratch  []byte // memory for the argument of Access.Command; never nil, so that an empty command is not nil either
 
 	last, acked uint64        // sequence numbers of the last command read from the client, and of the last result it has acknowledged
 	answered    atomic.Uint64 // sequence number of the last result that was written to the client, or is about to be
@@ -57,7 +59,7 @@ func (c *connection) commands(h *port.Hello) (err error) {
 	}
 	s := &commandStream{
 		connection: c, pipeline: c.r.driver.newPipeline(key, h.Number),
-		last: h.Number, acked: h.Number, progress: make(chan struct{}, 1),
+		last: h.Number, acked: h.Number, progress: make(chan struct{}, 1), scratch: []byte{},
 	}
 	defer s.pipeline.close()
 	s.answered.Store(h.Number)
@@ -144,13 +146,22 @@ func (s *commandStream) parse(commands [][]byte) (_ [][]byte, frames int, err er
 		case f.Type != port.TypeCommand || f.Number() != s.last+1 || s.last-s.answered.Load() >= port.Window:
 			return commands, frames, port.Errorf(port.Invalid,
 				"expected command %d, with at most %d unanswered, or the acknowledgement of a result that was sent: see docs/port.md", s.last+1, port.Window)
-		case !guarded(s.connection, s.access.Command, f.Body()):
+		case !s.allows(f.Body()):
 			return commands, frames, port.Errorf(port.Denied, "Access.Command in the service's program refuses command %d: correct it, and open a new session", f.Number())
 		default:
 			s.last++
 			commands = append(commands, f.Body())
 		}
 	}
+}
+
+// allows asks Access.Command about a copy of the command, so that a check that decodes in place cannot change the log.
+func (s *commandStream) allows(command []byte) bool {
+	copied := append(s.scratch[:0], command...)
+	if len(copied) <= port.BufferBytes {
+		s.scratch = copied
+	}
+	return guarded(s.connection, s.access.Command, slices.Clip(copied))
 }
 
 // writeResults sends results until the connection ends.

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -71,7 +72,7 @@ var errNoSlot = port.Errorf(port.Unavailable,
 // run again. Waiting in Write instead would keep a copy of the state for each waiting client.
 func (w *answerWriter) answer(query []byte) error {
 	c := w.c
-	err := w.run(query, c.r.Read)
+	err := w.run(bytes.Clone(query), c.r.Read) // Access.Query may change its argument, and the second run needs the original.
 	if err == errNoSlot {
 		select {
 		case c.r.server.longAnswers <- struct{}{}:

@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"stampede/internal/replication"
@@ -12,9 +13,11 @@ import (
 // store is the journal of a replica, in a directory or in memory.
 type store struct {
 	*journal.Journal
+	log          *slog.Logger
 	dir, service string
 	self         uint32
 	suspect      chan struct{} // has a value if the files are to be checked for damage
+	awaitsState  bool          // whether the directory has yet to count towards a majority; after open, only write uses it
 }
 
 func (s *store) inMemory() bool { return s.dir == "" }
@@ -23,10 +26,32 @@ func (s *store) inMemory() bool { return s.dir == "" }
 func (s *store) open(ctx context.Context) (stored replication.Stored, err error) {
 	if s.inMemory() {
 		s.Journal = journal.InMemory()
-	} else {
-		s.Journal, stored, err = journal.Open(ctx, s.dir, replication.GroupOf(s.service, s.self))
+		return stored, nil
 	}
-	return stored, s.explain(err)
+	s.Journal, stored, err = journal.Open(ctx, s.dir, replication.GroupOf(s.service, s.self))
+	if err != nil {
+		return stored, s.explain(err)
+	}
+	if stored.Lineage == 0 { // An earlier start may have left files, but no data.
+		s.log.Warn("the directory is empty: is its volume mounted?", "directory", s.dir)
+	}
+	s.awaitsState = !stored.Counts
+	return stored, nil
+}
+
+// write is Journal.Write, with a warning when the directory takes the place of any earlier one. From then on the replica
+// acknowledges entries that the earlier one lacks. Until then, the earlier one is valid, and may be the only copy.
+// The warning precedes the write, because a start after that write would not repeat it.
+func (s *store) write(writes []replication.Write) error {
+	for i := 0; s.awaitsState && i < len(writes); i++ {
+		w := &writes[i]
+		s.awaitsState = !w.Counts
+		if w.Counts && w.Committed > 0 { // A founder counts before anything is committed, and has received nothing.
+			s.log.Warn("the replica has received the state from others: if it had an earlier directory, as on a volume "+
+				"that is not mounted, that must not be used again; move it away and keep it", "directory", s.dir)
+		}
+	}
+	return s.Write(writes)
 }
 
 // explain adds the replica, its directory and the cure to an error of the journal. It returns nil for nil.
