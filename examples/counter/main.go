@@ -14,7 +14,9 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 	"unicode/utf8"
 
 	"stampede/evs"
@@ -59,7 +61,8 @@ func main() {
 	}
 	id, err := strconv.ParseUint(os.Args[1], 10, 32)
 	check(err)
-	ctx := context.Background()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	p, err := evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.2:5500")})
 	check(err)
 	h, err := p.Handle(evs.HandleOptions{})
@@ -67,10 +70,14 @@ func main() {
 	// Voters bootstraps the service. With a Dir, drop the list afterwards; a service in memory keeps it.
 	r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}, Dir: "counters-" + os.Args[1]})
 	check(err)
-	check(p.Start(ctx))
+	check(p.Start(context.Background()))
 	http.Handle("POST /{name}", increment(r))
 	http.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { replica.WriteMetrics(w, r) }) // for Prometheus
-	log.Fatal(http.ListenAndServe("localhost:"+strconv.FormatUint(8000+id, 10), nil))
+	go func() { log.Fatal(http.ListenAndServe("localhost:"+strconv.FormatUint(8000+id, 10), nil)) }()
+	<-ctx.Done()
+	// Close seals the log. Otherwise the next start would take damage at its end for an unfinished write, and cut it off.
+	check(r.Close())
+	p.Leave(context.Background()) // The others go on at once.
 }
 
 func check(err error) {

@@ -13,9 +13,11 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"os/signal"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"stampede/evs"
@@ -68,16 +70,24 @@ func (m *reminders) Restore(in io.Reader) error {
 	return err
 }
 
-// serve runs one replica, until it fails.
+// serve runs one replica, until it fails or gets SIGINT or SIGTERM.
 func serve(ctx context.Context, id int) error {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
 	p := must(evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.6:5500")}))
 	h := must(p.Handle(evs.HandleOptions{}))
 	// Voters bootstraps the service. With a Dir, drop the list afterwards; a service in memory keeps it.
 	r := must(replica.Open(ctx, h, &reminders{byTopic: map[uint64]reminder{}}, replica.Options{
 		Name: "reminders", Voters: []evs.ProcessorID{1, 2, 3}, Dir: fmt.Sprint("reminders-", id), MinVersion: 1, MaxVersion: 1,
 	}))
-	must(p, p.Start(ctx))
-	return r.Serve(ctx, must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7200+id))), replica.AllowAll)
+	must(p, p.Start(context.Background()))
+	defer p.Leave(context.Background()) // The others go on at once.
+	err := r.Serve(ctx, must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7200+id))), replica.AllowAll)
+	if ctx.Err() != nil {
+		err = nil // A signal is no failure.
+	}
+	// Close seals the log. Otherwise the next start would take damage at its end for an unfinished write, and cut it off.
+	return cmp.Or(err, r.Close())
 }
 
 // remind sends a command, and waits for the event of its reminder.
@@ -100,7 +110,10 @@ func main() {
 		evs.EnableCrashNotice()
 	}
 	if id, err := strconv.Atoi(argument); err == nil {
-		log.Fatal(serve(context.Background(), id))
+		if err := serve(context.Background(), id); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	o := client.Options{Addresses: []string{"127.0.0.1:7201", "127.0.0.1:7202", "127.0.0.1:7203"}}
 	fmt.Println(remind(context.Background(), o, argument))
