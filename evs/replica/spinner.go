@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 )
 
 // spinner is the state of Options.Spin. The goroutine that applies commands does not sleep then: it polls the handle
@@ -91,8 +92,8 @@ func (s *spinner) poll() {
 		due := s.hasWork()
 		s.driver.sendOverdueAck()
 		n, err := s.handle.Poll(s.events)
-		if err == nil {
-			err = s.deliver(s.events[:n])
+		if err == nil && n > 0 { // The program may close the handle at any time.
+			err = friend.Of(s.handle).UseEvents(s.events[:n], s.deliver)
 		}
 		if err != nil {
 			s.driver.end(err)

@@ -2,8 +2,9 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"runtime"
 	"testing"
-	"time"
 
 	"stampede/evs"
 	"stampede/evs/evstest"
@@ -11,26 +12,37 @@ import (
 )
 
 // Closing the handle would let the processor reuse the payloads that the polling goroutine still reads.
-func TestSpinningReplicaClosesItsHandleOnlyAfterTheDelivery(t *testing.T) {
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		h, err := takeHandle(t.Context(), c.Handle(1), "s")
-		testenv.Must(t, err)
-		r := &Replica{handle: h}
-		r.stopped, r.stop = context.WithCancel(t.Context())
-		r.assemble(nil, new(origin), &Options{Spin: true})
-		r.spinner.deliver = func([]evs.Event) error {
-			r.running.Go(r.receive)
-			r.stop()
-			time.Sleep(time.Second)
-			if err := h.Join(t.Context(), h.all); err != nil {
-				t.Errorf("during the delivery, the handle returns %v", err)
+func TestHandleOfASpinningReplicaClosesOnlyAfterTheDelivery(t *testing.T) {
+	for closer, end := range map[string]func(*Replica, *evs.Handle){
+		"replica": func(r *Replica, _ *evs.Handle) { r.receive() },
+		"program": func(_ *Replica, h *evs.Handle) { h.Close() },
+	} {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			h := c.Handle(1)
+			owned, err := takeHandle(t.Context(), h, "s")
+			testenv.Must(t, err)
+			isClosed := func() bool {
+				return errors.Is(h.TryMcastGroups(evs.Agreed, []evs.Group{owned.all}, []byte("x")), evs.ErrClosed)
 			}
-			return nil
-		}
-		r.spinner.poll()
-		r.running.Wait()
-		if h.Join(t.Context(), h.own) == nil {
-			t.Error("the handle is still open")
-		}
-	})
+			r := &Replica{handle: owned}
+			r.stopped, r.stop = context.WithCancel(t.Context())
+			r.assemble(nil, new(origin), &Options{Spin: true})
+			r.spinner.deliver = func([]evs.Event) error {
+				r.stop()
+				r.running.Go(func() { end(r, h) })
+				for range 1000 { // Simulated time stands still while Close waits for a mutex, so Sleep would hang.
+					runtime.Gosched()
+				}
+				if isClosed() {
+					t.Errorf("the %s has closed the handle during the delivery", closer)
+				}
+				return nil
+			}
+			r.spinner.poll()
+			r.running.Wait()
+			if !isClosed() {
+				t.Errorf("the %s has not closed the handle", closer)
+			}
+		})
+	}
 }
