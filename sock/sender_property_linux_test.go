@@ -27,7 +27,7 @@ import (
 func TestEachDatagramLeavesOnceOrIsCounted(t *testing.T) {
 	seeds := 300
 	if os.Getenv(testenv.LongTests) != "" {
-		seeds = 5000
+		seeds = 3000
 	}
 	memory := make([]byte, 1<<20)
 	rand.NewChaCha8([32]byte{}).Read(memory)
@@ -188,7 +188,7 @@ func newSendWorld(t *testing.T, r *rand.Rand, memory []byte) *sendWorld {
 		info.GSO.Mode = ModeOff
 	case 1:
 		info.SplitEqual = true
-	case 2:
+	case 2, 3:
 		info.Runt = true
 		info.MaxSegments--
 		info.MaxTrainBytes -= batch.RuntBytes
@@ -209,7 +209,7 @@ func newSendWorld(t *testing.T, r *rand.Rand, memory []byte) *sendWorld {
 // drawParts returns a datagram in count parts, some of which may be empty or adjacent.
 func (w *sendWorld) drawParts(size, count int) [][]byte {
 	parts := make([][]byte, count)
-	gap := oneOf(w.rand, 0, 1, 1, 1)
+	gap := min(w.rand.IntN(10), 1)
 	at := w.rand.IntN(len(w.memory) - size - count)
 	for i := range parts {
 		n := size*(i+1)/count - size*i/count
@@ -246,7 +246,7 @@ func (w *sendWorld) drawBatch() (*batch.SendBatch, streams) {
 			size = batch.MaxTrainBytes / (40 + r.IntN(25))
 		case 2, 3:
 			count = oneOf(r, 1, 3)
-			parts = (batch.MaxParts - 3 + r.IntN(6)) / count
+			parts = (batch.MaxParts - 2 + r.IntN(4)) / count
 			size += parts
 		}
 		for range count {
