@@ -35,6 +35,11 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"linkShare":   r.column("link_share_percent", 1),
 		"dropped":     r.column("link_dropped_percent", 1),
 		"gap":         r.column("gap_ms", 1),
+		"perSend":     r.column("datagrams_per_send", 1),
+		"perReceive":  r.column("datagrams_per_receive", 1),
+		"megabytes":   r.column("mb_per_s", 1),
+		"value":       r.column("value", 1),
+		"lessOrMore":  rounds.lessOrMore,
 		"ratio":       rounds.dividedBy,
 		"median":      rounds.median,
 		"spread":      rounds.spread,
@@ -83,6 +88,19 @@ func TestRoundsAreSummarized(t *testing.T) {
 	} {
 		if got := c.rounds.spread(); got != c.want {
 			t.Errorf("%v is shown as %q, want %q", c.rounds, got, c.want)
+		}
+	}
+}
+
+func TestDifferenceIsClaimedOnlyIfAllRoundsAgree(t *testing.T) {
+	for want, ratios := range map[string]rounds{
+		"less":                             {0.8, 0, 0.99},
+		"more":                             {1.01, 1.3},
+		"neither measurably less nor more": {0.7, 0.8, 1.1},
+		unknown:                            {0},
+	} {
+		if got := ratios.lessOrMore(); got != want {
+			t.Errorf("%v is shown as %q, want %q", ratios, got, want)
 		}
 	}
 }
@@ -162,11 +180,11 @@ func (r *recording) count(column string) (n int) {
 	return n
 }
 
-// find returns the runs that match a selector: a suite, and any number of COLUMN=VALUE. It leaves out runs that fell
-// back to UDP, whose figures must not be shown as those of raw sockets.
+// find returns the runs that match a selector: a suite, and any number of COLUMN=VALUE. It leaves out runs in which
+// a setting such as raw sockets or GSO was not in effect, because their figures must not be credited to it.
 func (r *recording) find(selector string) []run {
 	runs := slices.Clone(r.runs)
-	for condition := range strings.FieldsSeq("socket_fallback= suite=" + selector) {
+	for condition := range strings.FieldsSeq("socket_fallback= not_in_effect= suite=" + selector) {
 		column, value, _ := strings.Cut(condition, "=")
 		runs = slices.DeleteFunc(runs, func(r run) bool { return r[column] != value })
 	}
@@ -234,6 +252,20 @@ func (r rounds) spread() string {
 		from, to = strings.TrimSuffix(from, million), strings.TrimSuffix(to, million)
 	}
 	return fmt.Sprintf("%s (%s–%s)", r.median(), from, to)
+}
+
+// lessOrMore puts ratios into words, so that a sentence stays true for any recording. It claims a difference only if
+// all rounds show it.
+func (r rounds) lessOrMore() string {
+	switch low, _, high := r.summary(); {
+	case high == 0:
+		return unknown
+	case high < 1:
+		return "less"
+	case low > 1:
+		return "more"
+	}
+	return "neither measurably less nor more"
 }
 
 // highest returns the highest figure. Unlike in the other methods, 0 is a valid one.
