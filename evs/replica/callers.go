@@ -38,6 +38,7 @@ type callers struct {
 	list       []*call                // memory for the calls of the next batch
 
 	severalWriters bool // whether more than one command waited when the last one was answered
+	readersWaking  bool // whether waking may count readers
 }
 
 type (
@@ -203,7 +204,7 @@ func (l *callers) add(c *call) {
 }
 
 // deadline returns when submit must be called if nothing else happens.
-func (l *callers) deadline() int64 { return min(l.batches.Deadline(), l.questions.Deadline()) }
+func (l *callers) deadline() int64 { return min(l.batches.Deadline(), l.holdDeadline()) }
 
 // waits reports whether requests wait to be submitted. If none do, there is no need to call due or submit.
 func (l *callers) waits() bool { return !l.batches.Idle() || !l.questions.Idle() || l.queue.Len() > 0 }

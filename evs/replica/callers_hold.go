@@ -18,6 +18,9 @@ const minHeldReads = 9
 // so that a flood of commands does not delay a lone reader.
 func (l *callers) holdForWriters(now int64, answered *content) {
 	l.severalWriters = answered.waiting+l.commands.Unanswered() > 1
+	if l.waking.Load() == 0 {
+		l.readersWaking = false
+	}
 	if l.commands.Hold(now, answered.waiting) {
 		l.countWaking(answered)
 	}
@@ -32,16 +35,26 @@ func (l *callers) holdForReaders(clock *lifetime, answered *content) {
 		return
 	}
 	now := clock.now()
-	if !l.reads.HoldForReaders(now, readers) {
+	if !l.reads.Hold(now, readers) {
 		return
 	}
 	if l.severalWriters {
-		l.commands.HoldForReaders(now, readers)
+		l.commands.Hold(now, readers)
 	}
+	l.readersWaking = true
 	l.countWaking(answered)
 	if answered.cohort != nil {
 		l.countWakingCohort(answered.cohort)
 	}
+}
+
+// holdDeadline returns when a timer must end a hold. The functions of the first readers can keep the others from the CPUs
+// for long, and cause no event meanwhile. Writers return soon, so commands that wait only for them are not worth a timer.
+func (l *callers) holdDeadline() int64 {
+	if l.readersWaking {
+		return min(l.reads.HoldDeadline(), l.commands.HoldDeadline())
+	}
+	return l.reads.HoldDeadline()
 }
 
 // countWaking adds the calls of an answered batch to waking, except those that have given up.

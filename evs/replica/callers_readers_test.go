@@ -165,6 +165,18 @@ func TestLateReaderDelaysOthersOnlyBriefly(t *testing.T) {
 	})
 }
 
+// Writers and readers share one count, so a hold that writers begin also waits for the readers of earlier batches.
+func TestHoldForWritersExpiresBesideALateReader(t *testing.T) {
+	t.Parallel()
+	withReaders(t, func(r *readerRig) {
+		r.writeTogether()
+		wake := r.answerWithLateReader(manyReaders)
+		defer wake()
+		r.begin(r.ctx, 2, r.do(r.host)).Wait() // They share a batch, which leaves when the hold for the readers expires.
+		r.wantHeldFor(time.Millisecond, "the next command", r.do(r.host))
+	})
+}
+
 func TestFewReadersHoldNobody(t *testing.T) {
 	t.Parallel()
 	withReaders(t, func(r *readerRig) {

@@ -36,14 +36,12 @@ func (l *Lane[T]) Hold(now int64, results int) bool {
 	return true
 }
 
-// HoldForReaders is Hold before the given number of reads go on. The end of this hold counts for Scheduler.Deadline,
-// because the functions of the first reads can keep the others from the CPUs for long, and cause no event meanwhile.
-func (l *Lane[T]) HoldForReaders(now int64, readers int) bool {
-	if !l.Hold(now, readers) {
-		return false
+// HoldDeadline returns when the hold expires, or Never if no requests wait for that.
+func (l *Lane[T]) HoldDeadline() int64 {
+	if l.state != held {
+		return Never
 	}
-	l.forReaders = true
-	return true
+	return l.heldUntil
 }
 
 // Held reports whether the lane submits only full batches.
@@ -60,7 +58,6 @@ func (l *Lane[T]) Release() {
 		return
 	}
 	l.heldUntil = 0
-	l.forReaders = false
 	l.scheduler.holds = without(l.scheduler.holds, l)
 	if l.kind == Stream && len(l.waiting) > 0 {
 		l.waiting[len(l.waiting)-1].closed = true
@@ -75,11 +72,11 @@ func (s *Scheduler[T]) expireHolds() {
 	}
 }
 
-// holdDeadline returns the end of the first hold that delays requests for readers, or for a stream, whose program may never
-// take its results. Callers of Do return soon, so their hold is not worth a timer: it expires with the next event.
+// holdDeadline returns the end of the first hold that delays the commands of a stream, whose program may never take
+// its results. Other holds expire with the next event, unless their source sets a timer for Lane.HoldDeadline.
 func (s *Scheduler[T]) holdDeadline() int64 {
 	for _, l := range s.holds {
-		if (l.kind == Stream || l.forReaders) && l.state == held {
+		if l.kind == Stream && l.state == held {
 			return l.heldUntil
 		}
 	}

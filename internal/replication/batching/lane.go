@@ -33,13 +33,12 @@ type Lane[T any] struct {
 	fullBytes int // size of a full batch
 	window    int // limit for inWindow
 
-	waiting    []*Batch[T]
-	state      laneState
-	underWay   int   // weight of the submitted batches without an answer
-	inWindow   int   // weight of those that take room in the window
-	heldUntil  int64 // end of the hold; 0 if there is none
-	forReaders bool  // whether the hold waits for readers
-	results    resultLimit
+	waiting   []*Batch[T]
+	state     laneState
+	underWay  int   // weight of the submitted batches without an answer
+	inWindow  int   // weight of those that take room in the window
+	heldUntil int64 // end of the hold; 0 if there is none
+	results   resultLimit
 }
 
 // laneState says what the first batch of a lane waits for.
