@@ -106,21 +106,18 @@ func (f *fuzzer) build(ctx context.Context, t *Target, flags ...string) error {
 // maxAttempts limits how often a target is started if its workers are stopped for no fault of an input.
 const maxAttempts = 10
 
-// fuzz runs one target, and prints a line about it.
+// fuzz runs one target, and prints a line about it. It prints a finding before it shrinks the input, which can take a minute.
 func (f *fuzzer) fuzz(ctx context.Context, t *Target, b budget, flags ...string) error {
 	inputs, cpu := 0, time.Duration(0)
 	for attempt := 1; ; attempt++ {
 		begin := time.Now()
 		log, err := f.search(ctx, t, b, flags...)
-		if err != nil {
+		if log == nil || err != nil && !fuzzInput.Match(log.text) { // an interrupt must not hide a finding
 			return err
 		}
 		inputs, cpu = inputs+log.inputs, cpu+log.cpu
-		report, starved := f.examine(ctx, t, log)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if starved && attempt < maxAttempts {
+		found := f.examine(ctx, t, log)
+		if found.starved && attempt < maxAttempts {
 			b = budget{b.wall - time.Since(begin), b.cpu - log.cpu}
 			continue
 		}
@@ -128,10 +125,13 @@ func (f *fuzzer) fuzz(ctx context.Context, t *Target, b budget, flags ...string)
 		if inputs > 0 {
 			count, rate = strconv.Itoa(inputs), fmt.Sprintf("%.0f", float64(inputs)/cpu.Seconds())
 		}
-		failed := min(len(report), 1)
+		failed := min(len(found.report), 1)
 		f.findings += failed
-		fmt.Fprint(f.out, widths.Line(t, count, rate, log.coverage, failed), report)
-		return nil
+		fmt.Fprint(f.out, widths.Line(t, count, rate, log.coverage, failed), found.report)
+		if found.toShrink != "" {
+			fmt.Fprint(f.out, f.shrink(ctx, t, found.toShrink))
+		}
+		return ctx.Err()
 	}
 }
 

@@ -11,40 +11,58 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 
 	"stampede/wire/layout"
 )
 
-// examine returns a report about a target that has failed, or "". The report begins with the cause. starved is true if
-// only the machine was too busy: Go ends a worker whose input takes 10 s, even if the worker had no CPU in that time.
-func (f *fuzzer) examine(ctx context.Context, t *Target, log *fuzzLog) (report string, starved bool) {
+// finding is the result of a search. The zero value means that the target has passed.
+type finding struct {
+	report   string // begins with the cause
+	toShrink string // path of the failing input, if it is new and can be made smaller
+	// starved is true if only the machine was too busy: Go ends a worker whose input takes 10 s, even if the worker had
+	// no CPU in that time.
+	starved bool
+}
+
+// examine tells whether and how a target has failed.
+func (f *fuzzer) examine(ctx context.Context, t *Target, log *fuzzLog) finding {
 	output := "\n" + fuzzDebug.ReplaceAllString(string(log.text), "") + log.workers + "\n"
 	m := fuzzInput.FindStringSubmatch(output)
 	switch {
 	case m == nil && !log.seeded.Load():
-		return "\nThe target did not finish its seeds.\n" + output, false
+		return finding{report: "\nThe target did not finish its seeds.\n" + output}
 	case m == nil && log.exit != nil:
-		return fmt.Sprintf("\nThe target ends with %v.\n%s", log.exit, output), false
+		return finding{report: fmt.Sprintf("\nThe target ends with %v.\n%s", log.exit, output)}
 	case m == nil:
-		return "", false
+		return finding{}
 	}
 	path := filepath.Join(t.dir, "testdata/fuzz", t.name, m[3])
 	isNew := strings.HasPrefix(m[1], "Failing")
-	text, err := f.repeat(ctx, t, m[3], "-test.v")
+	report := f.reproduce(ctx, t, m[3])
 	switch {
-	case err == nil && strings.Contains(log.workers, "panic: deadlocked!"):
+	case ctx.Err() != nil:
+		return finding{report: fmt.Sprintf("\nA worker has failed, and the run was interrupted while its input was examined: %s\n%s", path, output)}
+	case report == "" && strings.Contains(log.workers, "panic: deadlocked!"):
 		if isNew {
 			os.Remove(path)
 		}
-		return "\nWorkers hang again and again, but not with any input alone.\n" + output, true
-	case err == nil:
-		return fmt.Sprintf("\nA worker has failed, but alone, its input does not fail: %s\n%s", path, output), false
+		return finding{report: "\nWorkers hang again and again, but not with any input alone.\n" + output, starved: true}
+	case report == "":
+		return finding{report: fmt.Sprintf("\nA worker has failed, but alone, its input does not fail: %s\n%s", path, output)}
 	case isNew && !strings.Contains(output, "terminated unexpectedly"): // Go cannot shrink what ends a worker
-		path = f.shrink(ctx, t, path)
-		text, err = f.repeat(ctx, t, filepath.Base(path), "-test.v")
+		return finding{report: report, toShrink: path}
 	}
-	input := filepath.Base(path)
-	return fmt.Sprintf("\n%sTo repeat it: go test -v -run '^%s$/^%s$' %s\n\n", f.describe(ctx, t, input, text, err), t.name, input, t.pkg), false
+	return finding{report: report}
+}
+
+// reproduce runs a target with one saved input. It returns a report of the failure, or "" if the input passes.
+func (f *fuzzer) reproduce(ctx context.Context, t *Target, input string) string {
+	text, err := f.repeat(ctx, t, input, "-test.v")
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf("\n%sTo repeat it: go test -v -run '^%s$/^%s$' %s\n\n", f.describe(ctx, t, input, text, err), t.name, input, t.pkg)
 }
 
 // testFrame matches the lines that package testing prints around the messages of a failed test.
@@ -76,30 +94,50 @@ func (f *fuzzer) repeat(ctx context.Context, t *Target, input string, flags ...s
 	return log.String(), err
 }
 
-// shrink makes a failing input smaller, and returns the path of the result. Go does so only with inputs in its
-// cache, so this one is moved to an empty cache.
+// shrink replaces a failing input by a smaller one, and returns a report of that. The original stays unless the smaller
+// input also fails alone.
 func (f *fuzzer) shrink(ctx context.Context, t *Target, path string) string {
 	f.say("%s: making the failing input smaller", t.name)
 	defer f.say("")
+	smaller := f.minimize(ctx, t, path)
+	if smaller == path {
+		return ""
+	}
+	report := f.reproduce(ctx, t, filepath.Base(smaller))
+	if report == "" || ctx.Err() != nil {
+		os.Remove(smaller)
+		return ""
+	}
+	os.Remove(path)
+	return "A smaller input replaces that one:\n" + report
+}
+
+// minimize lets Go save a smaller input beside the one at path. It returns the path of the result, or path if there is
+// none. Go minimizes only inputs in its cache, so this one is copied to an empty cache.
+func (f *fuzzer) minimize(ctx context.Context, t *Target, path string) string {
 	cache := filepath.Join(f.scratch, "failing")
-	moved := filepath.Join(cache, t.name, filepath.Base(path))
+	cached := filepath.Join(cache, t.name, filepath.Base(path))
 	text, err := os.ReadFile(path)
 	if err == nil {
-		err = os.MkdirAll(filepath.Dir(moved), 0o755)
+		err = os.MkdirAll(filepath.Dir(cached), 0o755)
 	}
 	if err == nil {
-		err = os.WriteFile(moved, text, 0o644)
+		err = os.WriteFile(cached, text, 0o644)
 	}
-	if err != nil || os.Remove(path) != nil {
+	defer os.Remove(cached)
+	// Go stops at a seed that fails. So the input lies beside the directory of seeds until Go has read that, which the
+	// first line of progress shows. It never leaves testdata, because a second signal ends this program at once.
+	aside := filepath.Dir(path) + "-" + filepath.Base(path)
+	if err != nil || os.Rename(path, aside) != nil {
 		return path
 	}
-	defer os.Remove(moved)
-	var log bytes.Buffer
-	f.command(ctx, t, &log, "-test.fuzz=^"+t.name+"$", "-test.run=^$", "-test.fuzztime=1m", "-test.fuzzminimizetime=30s", "-test.fuzzcachedir="+cache).Run()
-	if m := fuzzInput.FindStringSubmatch(log.String()); m != nil && strings.HasPrefix(m[1], "Failing") {
+	putBack := sync.OnceFunc(func() { os.Rename(aside, path) })
+	defer putBack()
+	log := &fuzzLog{show: func(*fuzzLog) { putBack() }}
+	f.command(ctx, t, log, "-test.fuzz=^"+t.name+"$", "-test.run=^$", "-test.fuzztime=1m", "-test.fuzzminimizetime=30s", "-test.fuzzcachedir="+cache).Run()
+	if m := fuzzInput.FindStringSubmatch(string(log.text)); m != nil && strings.HasPrefix(m[1], "Failing") {
 		return filepath.Join(filepath.Dir(path), m[3])
 	}
-	os.WriteFile(path, text, 0o644)
 	return path
 }
 

@@ -1,6 +1,7 @@
 package fuzzer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -38,6 +39,7 @@ fuzz: elapsed: 3s, execs: 456 (152/sec), new interesting: 1 (total: 10)
 const faulty = `package wire
 
 import (
+	"flag"
 	"os"
 	"syscall"
 	"testing"
@@ -60,6 +62,30 @@ func once(name string, fault func()) func() {
 			time.Sleep(time.Hour)
 		}
 	}
+}
+
+// failMostly fails for long inputs other than its seed. Once the file "printed" exists, later decides.
+func failMostly(f *testing.F, later func(inWorker bool) bool) {
+	f.Add(make([]byte, 50))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		_, err := os.Stat("printed")
+		switch {
+		case string(b) == string(make([]byte, 50)):
+		case err != nil && len(b) >= 50, err == nil && later(flag.Lookup("test.fuzzworker").Value.String() == "true"):
+			t.Fatal("the cause")
+		}
+	})
+}
+
+func FuzzShrinks(f *testing.F) { failMostly(f, func(bool) bool { return true }) }
+func FuzzFlaky(f *testing.F) { failMostly(f, func(inWorker bool) bool { return inWorker }) }
+func FuzzSlow(f *testing.F) {
+	failMostly(f, func(bool) bool {
+		for err := os.Mkdir("shrinking", 0o700); err == nil; _, err = os.Stat("printed") {
+			time.Sleep(10 * time.Millisecond)
+		}
+		return true
+	})
 }
 
 var sink []byte
@@ -127,6 +153,48 @@ func TestFaultsOfWorkersAreFindings(t *testing.T) {
 				t.Errorf("%s: %v, %d inputs are kept\n%s", c.name, err, len(kept), &out)
 			}
 		})
+	}
+}
+
+// markingWriter creates the file "printed" when a finding is written to it.
+type markingWriter struct{ text string }
+
+func (w *markingWriter) Write(b []byte) (int, error) {
+	w.text += string(b)
+	return len(b), os.WriteFile("printed", nil, 0o600)
+}
+
+func TestFindingIsPrintedAndSavedBeforeItIsShrunk(t *testing.T) {
+	target := enterFaultyModule(t, "FuzzShrinks")[0]
+	f := fuzzer{scratch: t.TempDir(), cache: t.TempDir(), hang: effort{time.Minute, time.Minute}}
+	testenv.Must(t, f.build(t.Context(), &target, "-fuzz=."))
+	for name, reports := range map[string]int{"FuzzShrinks": 2, "FuzzFlaky": 1, "FuzzSlow": 1} {
+		os.Remove("printed")
+		var out markingWriter
+		f.out = &out
+		target.name = name
+		inputs := "testdata/fuzz/" + name + "/*"
+		ctx, cancel := context.WithCancel(t.Context())
+		var interrupter sync.WaitGroup
+		interrupter.Go(func() {
+			for ; name == "FuzzSlow" && ctx.Err() == nil; time.Sleep(pollInterval) {
+				_, err := os.Stat("shrinking")
+				if kept, _ := filepath.Glob(inputs); err == nil && len(kept) == 1 {
+					cancel()
+					os.Remove("printed") // the worker waits for this
+				}
+			}
+		})
+		err := f.fuzz(ctx, &target, budget{wall: time.Hour})
+		cancel()
+		interrupter.Wait()
+		kept, _ := filepath.Glob(inputs)
+		if (err != nil) != (name == "FuzzSlow") || len(kept) != 1 || strings.Count(out.text, "the cause") != reports {
+			t.Fatalf("%s: %v, %d inputs are kept\n%s", name, err, len(kept), out.text)
+		}
+		if !strings.HasSuffix(out.text, filepath.Base(kept[0])+"$' example.com/wire\n\n") {
+			t.Errorf("%s: the last command does not name %s\n%s", name, kept[0], out.text)
+		}
 	}
 }
 
