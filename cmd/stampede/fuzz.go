@@ -31,7 +31,7 @@ clusters get most. The time to build each package comes on top.
 A line for each target shows its inputs, those in a second of processor time, and
 the coverage: a count that grows when an input takes the branches of the code in
 a new way.
-An input that fails is made smaller, printed, and kept as a test. An input also
+An input that fails is printed, kept as a test, and then shrunk. An input also
 fails if it hangs, ends its process, or needs more than 2 GiB. Each target runs at
 least its seeds. The last lines say how much of the decoders, and of the code that
 handles datagrams, was reached.
@@ -50,22 +50,27 @@ If the cluster has a key, name its file with --key. Start the processors after
 this command, or restart one of them: the keys of a configuration also depend on
 random numbers that its members exchange when it begins.
 
-The exit status is 1 if a target fails, or if the group does not deliver messages
-within --patience, which is checked every second. The command then stops, and
-saves the datagrams that led there in the --keep file. stampede dump prints them,
-and --replay sends all of them again, with the target's present configuration in
-their headers. With the same --seed, the same traffic is changed in the same way.`,
+The exit status is 1 if a target fails or restarts, or if the group does not
+deliver messages within --patience, which is checked every second. The command
+then stops, and saves the datagrams that led there in the --keep file. So does an
+interrupt, once it has waited for the group for over a second. The file of an
+earlier run is renamed. If another member dies, the summary names it, but that
+alone is no failure.
+
+stampede dump prints the saved datagrams, and --replay sends all of them again,
+with the target's present configuration in their headers. With the same --seed,
+the same traffic is changed in the same way.`,
 		Example: `  stampede fuzz --time 1h
   stampede fuzz --time 1m ./wire FuzzCheck
   stampede fuzz --target 127.0.0.1:5501 --time 1m
   stampede fuzz --target 10.77.0.2:5500 --live eth0 --key stampede.key`,
 		Args: arguments(0, 2),
 		RunE: func(c *cobra.Command, arg []string) error {
+			endInOrder(c)
 			if target == "" {
 				if err := needs(c.Flags(), "target", "patience", "live", "key", "seed", "keep", "replay"); err != nil {
 					return badUsage(fmt.Errorf("fuzz: --%w", err))
 				}
-				endInOrder(c)
 				if err := fuzzSource(c.Context(), c.OutOrStdout(), duration, arg); err != nil {
 					return fmt.Errorf("fuzz: %w", err)
 				}
@@ -91,7 +96,7 @@ their headers. With the same --seed, the same traffic is changed in the same way
 				if err := x.load(c.Context(), replay, c.ErrOrStderr()); err != nil {
 					return fmt.Errorf("fuzz: --replay: %w", err)
 				}
-			} else if _, err := outfile.Retire(x.keep); err != nil {
+			} else if err := prepareKeep(x.keep, c.Flags().Changed("keep")); err != nil {
 				return fmt.Errorf("fuzz: --keep: %w", err)
 			}
 			if err := x.run(c.Context(), duration, c.OutOrStdout()); err != nil {
@@ -112,6 +117,16 @@ their headers. With the same --seed, the same traffic is changed in the same way
 	c.MarkFlagFilename("replay")
 	markOutputs(c, "keep")
 	return c
+}
+
+// prepareKeep retires the --keep file of an earlier run. Only a path that the user has named must be writable, so
+// that a healthy run passes in a read-only directory.
+func prepareKeep(path string, named bool) error {
+	if named {
+		return outfile.Prepare(path)
+	}
+	_, err := outfile.Retire(path)
+	return err
 }
 
 // fuzzSource runs the fuzz targets of the module in the working directory, for duration together. what may name a

@@ -126,6 +126,27 @@ tail -n 20 "$1" >"$1.last"
 	}
 }
 
+func TestRestartOfTheFuzzedProcessorIsAFinding(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	kept := filepath.Join(t.TempDir(), "kept")
+	text := inNamespace(t, `
+ip link set lo up multicast on && ip route add 239.0.0.0/8 dev lo || exit
+node() { exec "$0" node --id $1 --bind 127.0.0.1:550$1 --multicast 239.192.7.1:5500 --rate 100 >/dev/null 2>&1; }
+node 1 &
+node 2 & target=$!
+"$0" fuzz --target 127.0.0.1:5502 --time 2m --patience 2m --keep "$1" >"$1.out" & fuzz=$!
+until [ -s "$1.out" ]; do kill -0 $fuzz || exit; sleep 0.1; done
+kill -9 $target; wait $target
+node 2 &
+wait $fuzz
+echo "status $?"
+`, kept)
+	if !strings.Contains(text, "was restarted; the last datagrams are in "+kept+"\nstatus 1\n") {
+		t.Error(text)
+	}
+}
+
 // A member with the key lies to another one, in the name of the third. They survive it, also over IPv6.
 func TestFuzzOfASealedGroup(t *testing.T) {
 	testenv.NotShort(t)

@@ -10,6 +10,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -47,11 +48,13 @@ type attack struct {
 	opener          *capture.Opener // decrypts captured datagrams and encrypts the mutated ones; nil without --key
 	replay          [][]byte        // datagrams of --replay that are still to be sent; nil without that flag
 
-	count     int             // number of mutated datagrams that were sent to the target
-	sent      map[uint32]bool // set of the CRC-32s of the recently sent mutated datagrams, to ignore them when the capture shows them
-	last      []string        // a line of text for each recently sent mutated datagram, written to the --keep file after a failure
-	positions map[netip.AddrPort]position
-	peers     map[wire.ProcessorID]netip.AddrPort // addresses of the processors other than the target
+	count      int             // number of mutated datagrams that were sent to the target
+	sent       map[uint32]bool // set of the CRC-32s of the recently sent mutated datagrams, to ignore them when the capture shows them
+	sentBefore map[uint32]bool // the previous such set, whose last datagrams the capture may not have shown yet
+	last       []string        // a line of text for each recently sent mutated datagram, written to the --keep file after a failure
+	positions  map[netip.AddrPort]position
+	peers      map[wire.ProcessorID]netip.AddrPort // addresses of the processors other than the target
+	roster     roster
 
 	openErr error // latest reason why a datagram of the fuzzed processor could not be read, such as a wrong key; nil if none
 }
@@ -70,6 +73,14 @@ const (
 	maxSentChecksums = 100_000 // most checksums of sent datagrams to keep; each is needed only until the capture shows the datagram
 )
 
+// suspectWait is how long the group must have been awaited for an interrupt to keep the datagrams.
+const suspectWait = time.Second
+
+var (
+	errInterrupted = errors.New("interrupted")
+	errRestarted   = errors.New("the target has ended, and was restarted")
+)
+
 func (x *attack) run(ctx context.Context, duration time.Duration, out io.Writer) error {
 	source, err := capture.Live(ctx, x.live)
 	if err != nil {
@@ -82,6 +93,7 @@ func (x *attack) run(ctx context.Context, duration time.Duration, out io.Writer)
 	defer injector.Close()
 	x.sent, x.positions = map[uint32]bool{}, map[netip.AddrPort]position{}
 	x.peers = map[wire.ProcessorID]netip.AddrPort{}
+	x.roster = roster{}
 	x.rng = rand.New(rand.NewPCG(x.seed, 0))
 	datagrams := make(chan capture.Datagram, 1000)
 	go func() {
@@ -102,30 +114,70 @@ func (x *attack) run(ctx context.Context, duration time.Duration, out io.Writer)
 		}
 		return fmt.Errorf("before the first change, %w", err)
 	}
+	x.roster.forgetRestarts() // with --key, the user is told to restart a processor
 	fmt.Fprintf(out, "seed %d\n", x.seed)
 	for end := time.Now().Add(duration); ; {
-		if err := x.round(ctx, datagrams, injector, end); err != nil {
-			return err
+		x.round(ctx, datagrams, injector, end)
+		err = x.check(ctx, datagrams)
+		more := len(x.replay) > 0 || x.replay == nil && time.Now().Before(end)
+		if err != nil || !more {
+			break
 		}
-		err := x.watch(ctx, datagrams)
-		if ctx.Err() != nil {
-			return errInterrupted
-		}
-		if err == nil && (len(x.replay) > 0 || x.replay == nil && time.Now().Before(end)) {
-			continue
-		}
-		fmt.Fprintf(out, "%d changed datagrams were sent\n", x.count)
-		if err != nil {
-			return x.failure(err)
-		}
-		fmt.Fprintln(out, "the group delivers messages")
-		return nil
 	}
+	if err == nil {
+		err = x.awaitMembers(ctx, datagrams)
+	}
+	fmt.Fprintf(out, "%d changed datagrams were sent\n", x.count)
+	x.roster.printLosses(out, x.target)
+	if err == nil {
+		fmt.Fprintln(out, "the group delivers messages")
+	}
+	return err
 }
 
-// round sends datagrams for up to a second. It ends early if the target falls silent, and before it would
-// displace the kept datagrams of the round before.
-func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *capture.Injector, end time.Time) error {
+// check waits until the group has recovered from a round. If there is a finding, it saves the datagrams.
+func (x *attack) check(ctx context.Context, datagrams <-chan capture.Datagram) error {
+	begin := time.Now()
+	err := x.watch(ctx, datagrams)
+	switch waited := time.Since(begin); {
+	case err == nil:
+		return nil
+	case !errors.Is(err, errInterrupted):
+		return x.failure(err)
+	case waited > suspectWait:
+		return x.failure(fmt.Errorf("%w after the group had delivered no messages for %v", err, waited.Round(time.Second)))
+	}
+	return err
+}
+
+// awaitMembers waits until each member was heard once more, so that the summary also names one that has only just died.
+func (x *attack) awaitMembers(ctx context.Context, datagrams <-chan capture.Datagram) error {
+	begin := time.Now()
+	for timeout := time.After(maxSilence); !x.roster.allHeardSince(begin); {
+		select {
+		case <-ctx.Done():
+			return errInterrupted
+		case <-timeout:
+			return nil
+		case d, ok := <-datagrams:
+			if !ok {
+				return unreadable(ctx)
+			}
+			x.observe(&d)
+			if x.targetRestarted() {
+				return x.failure(errRestarted)
+			}
+		}
+	}
+	return nil
+}
+
+// targetRestarted reports whether the target has restarted since the changes began.
+func (x *attack) targetRestarted() bool { return x.count > 0 && x.roster[x.target].restarted }
+
+// round sends datagrams for up to a second. It ends early if the target falls silent or restarts, and before it would
+// displace the kept datagrams of the round before. It leaves the report of an interrupt or a failed capture to check.
+func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *capture.Injector, end time.Time) {
 	duration := time.Second
 	if x.replay == nil {
 		duration = min(duration, time.Until(end))
@@ -134,14 +186,16 @@ func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *ca
 	for first, heard := x.count, x.count; x.count-first < keptDatagrams/2 && x.count-heard < maxUnanswered; {
 		select {
 		case <-ctx.Done():
-			return errInterrupted
+			return
 		case <-timeout:
-			return nil
+			return
 		case d, ok := <-seen:
 			switch {
 			case !ok:
-				return unreadable(ctx)
+				return
 			case !x.observe(&d):
+			case x.targetRestarted():
+				return
 			case d.From == x.target:
 				heard = x.count
 			case d.To != x.target && !d.To.Addr().IsMulticast():
@@ -154,7 +208,6 @@ func (x *attack) round(ctx context.Context, seen <-chan capture.Datagram, to *ca
 			}
 		}
 	}
-	return nil
 }
 
 // forge returns what to send after a datagram that the target has received.
@@ -234,8 +287,6 @@ func (x *attack) resend(injector *capture.Injector, seen *capture.Datagram) {
 	x.send(injector, cmp.Or(x.peers[h.Sender], seen.From), b, "replayed")
 }
 
-var errInterrupted = errors.New("interrupted")
-
 // unreadable says why no more datagrams come.
 func unreadable(ctx context.Context) error {
 	if ctx.Err() != nil {
@@ -254,6 +305,7 @@ func (x *attack) send(injector *capture.Injector, from netip.AddrPort, b []byte,
 		}
 	}
 	if len(x.sent) == maxSentChecksums {
+		x.sentBefore = x.sent
 		x.sent = map[uint32]bool{}
 	}
 	x.sent[crc32.ChecksumIEEE(b)] = true
@@ -271,9 +323,11 @@ func (x *attack) send(injector *capture.Injector, from netip.AddrPort, b []byte,
 // of our own, or cannot be opened.
 func (x *attack) observe(d *capture.Datagram) bool {
 	var h wire.Header
-	if wire.ReadHeader(d.Bytes, &h) != wire.OK || x.sent[crc32.ChecksumIEEE(d.Bytes)] {
+	sum := crc32.ChecksumIEEE(d.Bytes)
+	if wire.ReadHeader(d.Bytes, &h) != wire.OK || x.sent[sum] || x.sentBefore[sum] {
 		return false
 	}
+	x.roster.noteHeard(d)
 	if sealed := h.Flags&wire.FlagSealed != 0; sealed || x.opener != nil {
 		var err error
 		switch {
@@ -297,6 +351,9 @@ func (x *attack) observe(d *capture.Datagram) bool {
 	if h.Kind == wire.KindAck && d.From != x.target {
 		x.peers[h.Sender] = d.From
 	}
+	if h.Kind == wire.KindJoin || h.Kind == wire.KindBeacon {
+		x.roster.noteJoin(d)
+	}
 	if h.Kind != wire.KindStream && h.Kind != wire.KindAck {
 		return true
 	}
@@ -307,14 +364,17 @@ func (x *attack) observe(d *capture.Datagram) bool {
 		p.stable, p.lastProgress = h.Stable, d.Time
 	}
 	x.positions[d.From] = p
+	if p.config == x.positions[x.target].config {
+		x.roster.noteMember(d.From)
+	}
 	return true
 }
 
 // watch returns when the stable position of the target grows, and that of another processor in the
-// same configuration. A position is stable when all members have everything up to it.
+// same configuration. A position is stable when all members have everything up to it. It fails at once if the target has restarted.
 func (x *attack) watch(ctx context.Context, datagrams <-chan capture.Datagram) error {
 	begin := time.Now()
-	for end := time.After(x.recoveryTimeout); ; {
+	for end := time.After(x.recoveryTimeout); !x.targetRestarted(); {
 		select {
 		case <-ctx.Done():
 			return errInterrupted
@@ -340,6 +400,7 @@ func (x *attack) watch(ctx context.Context, datagrams <-chan capture.Datagram) e
 			}
 		}
 	}
+	return errRestarted
 }
 
 // failure writes the last mutated datagrams to the --keep file, and adds its path to the error.
@@ -347,8 +408,29 @@ func (x *attack) failure(cause error) error {
 	if x.replay != nil {
 		return cause
 	}
-	if err := outfile.WriteFile(x.keep, []byte(strings.Join(x.last, ""))); err != nil {
-		return errors.Join(cause, err)
+	text := []byte(strings.Join(x.last, ""))
+	earlier, err := outfile.Archive(x.keep)
+	if err == nil {
+		err = outfile.WriteFile(x.keep, text)
+	}
+	switch {
+	case err != nil:
+		return errors.Join(keepInTempDir(cause, text), err)
+	case earlier != "":
+		return fmt.Errorf("%w; the last datagrams are in %s, and those of an earlier run in %s", cause, x.keep, earlier)
 	}
 	return fmt.Errorf("%w; the last datagrams are in %s", cause, x.keep)
+}
+
+// keepInTempDir saves datagrams that could not be written to the --keep file, and adds their path to the error.
+func keepInTempDir(cause error, text []byte) error {
+	file, err := os.CreateTemp("", "fuzz-failure-*.txt")
+	if err != nil {
+		return errors.Join(cause, err)
+	}
+	_, err = file.Write(text)
+	if err := errors.Join(err, file.Close()); err != nil {
+		return errors.Join(cause, err)
+	}
+	return fmt.Errorf("%w; the last datagrams are in %s", cause, file.Name())
 }

@@ -46,13 +46,53 @@ func resolve(path string) (target string, replaceable bool) {
 // Retire renames the results of an earlier run, and reports whether there were any.
 func Retire(path string) (found bool, err error) {
 	path, replaceable := resolve(path)
-	if _, err := os.Lstat(path); err != nil || !replaceable {
+	if !exists(path) || !replaceable {
 		return false, nil
 	}
 	if err := os.Rename(path, path+Stale); err != nil {
 		return false, fmt.Errorf("%s is from an earlier run, and cannot be moved: %w", path, errors.Unwrap(err))
 	}
 	return true, nil
+}
+
+// Archive renames FILE.stale and FILE to the first free names of FILE.1, FILE.2 and so on, so that new results do not
+// replace them. It returns the name of the later one, or "" if there is neither.
+func Archive(path string) (archived string, err error) {
+	path, replaceable := resolve(path)
+	if !replaceable {
+		return "", nil
+	}
+	for _, earlier := range []string{path + Stale, path} {
+		if !exists(earlier) {
+			continue
+		}
+		for n := 1; archived == "" || exists(archived); n++ {
+			archived = fmt.Sprintf("%s.%d", path, n)
+		}
+		if err := os.Rename(earlier, archived); err != nil {
+			return "", err
+		}
+	}
+	return archived, nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// Prepare retires earlier results, and reveals a wrong path, for a command that may have no results. It does not open
+// a pipe, whose reader would take that for empty results.
+func Prepare(path string) error {
+	if info, err := os.Stat(path); err == nil && info.Mode()&fs.ModeNamedPipe != 0 {
+		return nil
+	}
+	f, err := Create(path)
+	if err != nil {
+		return fmt.Errorf("%w: name a file in a directory that exists and is writable", err)
+	}
+	f.Abandon()
+	return nil
 }
 
 // File is a file for results.
@@ -96,7 +136,7 @@ func (f *File) Commit(write func(io.Writer) error, whole bool) (err error) {
 	if f.path == f.Name() {
 		return nil
 	}
-	if _, missing := os.Lstat(f.path + Stale); missing == nil && !whole {
+	if exists(f.path+Stale) && !whole {
 		return fmt.Errorf("%s still has the older results, and %s those of the runs that were finished", f.path+Stale, f.Name())
 	}
 	if err := os.Rename(f.Name(), f.path); err != nil {
