@@ -195,6 +195,17 @@ class Readers(unittest.TestCase):
                         del callers[query]
         return outcomes.count(True), outcomes.count(False)
 
+    def test_a_quick_batch_lifts_the_limit_of_slow_ones(self):
+        reader = _queries.Querying("replica:1")
+        lane = _queries._Lane(SlowLink(0), "")
+        lane.send([_queries._Query(0, 1) for _ in range(3)], 0)
+        lane.cut(0.03)
+        reader._on_frame(lane, _queries._END, bytes(12), 0.05)
+        self.assertEqual((lane.batch_limit(5), lane.batch_limit(1000)), (1, 2))
+        lane.send([_queries._Query(0, 1)], 1)
+        reader._on_frame(lane, _queries._END, bytes(12), 1.02)
+        self.assertEqual(lane.batch_limit(1000), _queries._MAX_BATCH)
+
     def test_busy_workers_lose_no_query(self):
         for timeout in 1.0, None:
             self.assertEqual(self.offer(0.035, timeout, lambda waiting: 200 - waiting)[1], 0)
