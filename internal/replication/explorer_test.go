@@ -50,7 +50,7 @@ var setups = []setup{
 }
 
 // These are the numbers of moves for each setup and seed.
-const shortExploration, longExploration = 8_000, 150_000
+const shortExploration, longExploration = 16_000, 150_000
 
 func TestExplorerFindsNoViolation(t *testing.T) {
 	testenv.NotShort(t)

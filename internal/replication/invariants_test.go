@@ -21,6 +21,14 @@ func soleVoter() *Core {
 	return c
 }
 
+// fallBehind gives a sole voter an uncommitted entry of a later epoch, and lets it catch up from so many entries after
+// the committed ones.
+func fallBehind(c *Core, verified int) {
+	c.ledger.log.append(Entry{Epoch: c.exchange.number + 1, Kind: Open})
+	c.epoch.follows = false
+	c.epoch.verified = c.ledger.Committed + uint64(verified)
+}
+
 func TestBrokenInvariantsAreNamed(t *testing.T) {
 	for rule, damage := range map[string]func(*Core){
 		"a committed entry is never replaced": func(c *Core) {
@@ -32,6 +40,18 @@ func TestBrokenInvariantsAreNamed(t *testing.T) {
 		"a promise is never taken back":             func(c *Core) { c.ledger.Promised-- },
 		"Durable names only what is on disk":        func(c *Core) { c.epoch.reported++ },
 		"has all entries that were delivered":       func(c *Core) { c.epoch.next++ },
+		"every committed entry is verified":         func(c *Core) { fallBehind(c, -1) },
+		"has verified its whole log":                func(c *Core) { fallBehind(c, 0) },
+		"after the base is of the open epoch":       func(c *Core) { fallBehind(c, 1) },
+		"the log has every verified entry":          func(c *Core) { fallBehind(c, 2) },
+		"is that of the base": func(c *Core) {
+			fallBehind(c, 1)
+			c.exchange.base.last.index = c.epoch.verified
+		},
+		"is newer than the base": func(c *Core) {
+			fallBehind(c, 1)
+			c.exchange.base.last.index = c.epoch.verified + 1
+		},
 	} {
 		t.Run(rule, func(t *testing.T) {
 			c := soleVoter()
