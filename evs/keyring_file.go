@@ -22,6 +22,12 @@ type keyFileCheck struct {
 
 func (f *keyFileCheck) setValid(ids []string) { f.valid.Store(&ids) }
 
+func (f *keyFileCheck) currentPath() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.path
+}
+
 // check returns an error if the file does not match the valid keys. Unless path is empty, it names the file from now on.
 func (f *keyFileCheck) check(path string) error {
 	f.mu.Lock()

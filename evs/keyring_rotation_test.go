@@ -14,6 +14,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/friend"
 	"stampede/internal/keyfile"
 	"stampede/internal/protocol/seal"
 	"stampede/internal/testkit/testenv"
@@ -54,13 +55,16 @@ func (r *rotation) write(id evs.ProcessorID, keys ...seal.Key) {
 	must(r.t, os.WriteFile(r.file(id), keyfile.Format(keys...), 0o600))
 }
 
-func (r *rotation) start(id evs.ProcessorID) {
+func (r *rotation) start(id evs.ProcessorID) { r.startAfter(id, func(*evs.Processor) {}) }
+
+func (r *rotation) startAfter(id evs.ProcessorID, prepare func(*evs.Processor)) {
 	config := r.c.Config(id)
 	config.Logger = slog.New(slog.DiscardHandler)
 	config.KeyFile = r.file(id)
 	p, err := evs.New(config)
 	must(r.t, err)
 	r.t.Cleanup(func() { p.Close() })
+	prepare(p)
 	must(r.t, p.Start(r.t.Context()))
 	r.ps[id] = p
 }
@@ -196,4 +200,29 @@ func TestRotationSurvivesRandomFaults(t *testing.T) {
 			r.wantTogether(idB)
 		})
 	}
+}
+
+func TestSuccessorKeepsTheValidKeys(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r := newRotation(t, c, 2, keyA, keyB)
+		replace := func() {
+			r.ps[2].Close()
+			time.Sleep(time.Second)
+			r.startAfter(2, friend.Of(r.ps[2]).ExportKeys())
+			r.heal()
+		}
+		use(t, r.ps[1], idB)
+		r.write(2, seal.Key{3})
+		replace()
+		keysAre(t, []*evs.Processor{r.ps[1], r.ps[2]}, idB, idA)
+
+		r.command((*evs.Processor).DropKey, idA)
+		r.write(2, keyA, keyB)
+		replace()
+		r.wantTogether(idB)
+		keysAre(t, []*evs.Processor{r.ps[1], r.ps[2]}, idB)
+		if _, err := r.ps[2].AddKeys(t.Context(), r.file(2)); err == nil {
+			t.Error("the successor accepts the dropped key")
+		}
+	})
 }

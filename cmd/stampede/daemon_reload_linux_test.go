@@ -181,7 +181,7 @@ func daemonStatus(t *testing.T, socket string) (s daemon.Status) {
 	return s
 }
 
-func TestDaemonKeepsReloadsOnAnotherInterface(t *testing.T) {
+func TestDaemonKeepsReloadsAndKeysOnAnotherInterface(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	h := &newLab(t, 1).Hosts[0]
@@ -189,14 +189,19 @@ func TestDaemonKeepsReloadsOnAnotherInterface(t *testing.T) {
 	hosts := testenv.TempFile(t, "hosts", "10.77.0.2 front.test\n10.78.0.2 back.test\n")
 	withoutDNS := []string{"sh", "-c", `echo hosts: files >"$0.nss" && mount --bind "$0.nss" /etc/nsswitch.conf && mount --bind "$0" /etc/hosts && exec "$@"`, hosts}
 	file, socket := configFile(t, "peers = ['front.test:5501']\n"), filepath.Join(t.TempDir(), "s")
-	w := startBehind(t, h, withoutDNS, "1", "--bind", "0.0.0.0:5501", "--config", file, "--daemon-socket", socket)
+	key, valid := keyFile(t), seal.Key{1}
+	testenv.Must(t, os.WriteFile(key, keyfile.Format(valid), 0o600))
+	w := startBehind(t, h, withoutDNS, "1", "--bind", "0.0.0.0:5501", "--config", file, "--daemon-socket", socket,
+		"--insecure=false", "--key", key)
 	w.await(t, "msg=ready")
+	testenv.Must(t, os.WriteFile(key, keyfile.Format(seal.Key{2}), 0o600))
 	add(t, file, "peers = ['back.test:5501']", "expect = 3", "mtu = 1400", "[daemon]", "client-memory = 100000000")
 	w.signal(t, syscall.SIGHUP)
 	w.await(t, "msg=reloaded")
 	add(t, file, "client-memory = 200000000")
 	w.await(t, "msg=opened", "local=10.78.0.1:5501")
-	if s := daemonStatus(t, socket); s.Expected != 3 || !slices.Equal(s.Restart, []string{"mtu"}) {
+	if s := daemonStatus(t, socket); s.Expected != 3 || !slices.Equal(s.Restart, []string{"mtu"}) ||
+		s.Network.Key != valid.ID().String() || s.KeyProblem == "" {
 		t.Errorf("%+v", s)
 	}
 	if o := run(t, "stats", "--json", "client_memory_limit", "--socket", socket); !strings.Contains(o.stdout, "100000000") {
