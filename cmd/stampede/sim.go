@@ -76,6 +76,7 @@ The exit status is 1 if a world failed.`,
 	flags.IntVar(&f.search.Shape.Lies, "lies", 20, "percentage of the worlds in which a processor lies; with --calm and 100, nothing else happens")
 	flags.IntVar(&f.search.Shape.Attacks, "attacks", 20, "percentage of the worlds in which somebody outside the cluster replays and forges datagrams")
 	flags.IntVar(&f.search.Shape.Loaded, "loaded", 10, "percentage of the worlds with default settings, limited ports and a steady load or a flood; they check speed, too")
+	flags.IntVar(&f.search.Shape.Fenced, "fenced", 10, "percentage of the worlds whose processors run as with --corosync-conf; they check that the losing side learns it in time")
 	flags.BoolVar(&f.search.Shape.Replicas, "replicas", false, "also run the replicas of a service, and check its answers")
 	flags.IntVar(&f.search.Shape.Links, "links", 0, "number of networks (default 1, and 2 or 3 with --link-faults)")
 	flags.BoolVar(&f.search.Shape.LinkFaults, "link-faults", false, "worlds in which networks fail, but never all of a pair of processors: that must cause no configuration event")

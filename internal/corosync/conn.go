@@ -18,6 +18,7 @@ type Conn struct {
 
 	s         *Service
 	pid       uint32 // process ID of the connected program, as the program itself sees it
+	openedIn  uint64 // sequence number of the ring in which the connection was opened
 	write     func(event []byte)
 	callbacks callbacks
 
@@ -44,7 +45,7 @@ func (s *Service) Allows(uid, gid uint32) bool {
 // Open returns a connection, or nil if the service does not have that library. write passes an event to the program, and must not
 // block. CPG does not use it: its events come from Convert.
 func (s *Service) Open(library abi.Library, pid uint32, write func(event []byte)) *Conn {
-	c := &Conn{Library: library, s: s, pid: pid, write: write}
+	c := &Conn{Library: library, s: s, pid: pid, openedIn: s.p.Configuration().ID.Epoch, write: write}
 	if library == abi.LibraryCmapStats {
 		s.updateStats()
 		go c.watchStats()
@@ -106,6 +107,10 @@ func (c *Conn) execute(h *evs.Handle, call abi.Record) (answer abi.Record) {
 		return c.callCPG(h, call)
 	case c.Library == abi.LibraryCfg:
 		return c.callCfg(call)
+	case c.Library == abi.LibraryQuorum && call.Code == abi.CallQuorumGet:
+		if !c.awaitResult() {
+			return abi.Answer(abi.ErrTryAgain)
+		}
 	}
 	s.mu.Lock()
 	defer s.unlock()
@@ -116,4 +121,14 @@ func (c *Conn) execute(h *evs.Handle, call abi.Record) (answer abi.Record) {
 		return abi.Answer(abi.ErrTryAgain)
 	}
 	return s.quorum.Call(c, call)
+}
+
+// awaitResult waits until it is known whether the present ring is quorate, and returns false if the service ends first. It
+// asks the processor for the ring, because programs of CPG can learn of one before the service does.
+//
+// As in Corosync, a connection that was opened in this ring does not wait: a quorum device may run corosync-quorumtool
+// before it votes, and would wait for itself.
+func (c *Conn) awaitResult() bool {
+	present := c.s.p.Configuration().ID.Epoch
+	return present == c.openedIn || c.s.awaitDecision(nil, func() bool { return c.s.told >= present })
 }

@@ -30,20 +30,7 @@ func (c *Conn) MustWait() bool { return c.callbacks.seq.Load() > c.s.decided.Loa
 
 // Wait waits until MustWait is false. It returns false if the service ends or done is closed before that.
 func (c *Conn) Wait(done <-chan struct{}) bool {
-	for {
-		var decision chan struct{}
-		c.s.Do(func() { decision = c.s.decision })
-		if !c.MustWait() {
-			return true
-		}
-		select {
-		case <-decision:
-		case <-c.s.ctx.Done():
-			return false
-		case <-done:
-			return false
-		}
-	}
+	return c.s.awaitDecision(done, func() bool { return !c.MustWait() })
 }
 
 func (c *Conn) callCPG(h *evs.Handle, call abi.Record) abi.Record {

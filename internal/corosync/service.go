@@ -14,6 +14,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/corosync/abi"
 	"stampede/internal/corosync/cmap"
+	"stampede/internal/friend"
 	"stampede/internal/protocol/quorum"
 	"stampede/wire"
 )
@@ -62,7 +63,7 @@ type Quorum interface {
 	// Receive gets what the members of the ring, this host included, have passed to Host.Send, in the agreed order. A message
 	// may have been passed in an earlier ring.
 	Receive(from uint32, message []byte)
-	// Undecided reports whether programs have yet to be told if the ring is quorate. Messages of CPG wait meanwhile.
+	// Undecided reports whether the ring's votes have yet to be counted. Messages of CPG wait meanwhile.
 	Undecided() bool
 	// Result returns what programs were last told.
 	Result() quorum.Result
@@ -80,6 +81,8 @@ type Host interface {
 	Logger() *slog.Logger
 	// Send sends a message to the members of the ring. It does not block.
 	Send(message []byte)
+	// SetForecast tells the processor which parts cannot win, so that it does not try for long to form one of them.
+	SetForecast(quorum.Forecast)
 	// Do calls f with the lock held.
 	Do(f func())
 	// Fail makes the daemon leave the cluster, and end with an error.
@@ -100,7 +103,8 @@ type Service struct {
 	reloads chan struct{} // signaled when another host requests a reload of corosync.conf
 	decided atomic.Uint64 // sequence number of the last configuration for which programs no longer wait for a quorum result
 
-	lastChange atomic.Pointer[encodedChange] // cache of the latest group change, encoded once for all local members of the group
+	forecast   atomic.Pointer[quorum.Forecast] // for the processor's loop, which must not wait for mu
+	lastChange atomic.Pointer[encodedChange]   // cache of the latest group change, encoded once for all local members of the group
 
 	updating sync.Mutex // serializes updateStats, so that an older state cannot replace a newer one
 
@@ -111,7 +115,8 @@ type Service struct {
 	linkKeys map[string]cmap.Value // the present content of stats
 	quorum   Quorum
 	ring     Ring
-	decision chan struct{} // closed and replaced each time the quorum of a new configuration has been decided
+	told     uint64        // sequence number of the last ring whose result programs were told; losers are told before it is decided
+	decision chan struct{} // closed and replaced each time that decided or told changes
 	conns    map[*Conn]struct{}
 	unsent   []abi.Record // queued messages to the Corosync services of all hosts, not yet passed to the processor
 	shutdown *shutdown    // pending request to shut down the daemon, which waits for the programs' replies; nil = none
@@ -142,6 +147,8 @@ func New(p *evs.Processor, o Options, logger *slog.Logger, reload func() error) 
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.keys.OnChange = func(key string, before, after cmap.Value) { s.notifyTrackers(abi.LibraryCmap, key, before, after) }
 	s.stats.OnChange = func(key string, before, after cmap.Value) { s.notifyTrackers(abi.LibraryCmapStats, key, before, after) }
+	s.SetForecast(quorum.Forecast{})
+	friend.Of(p).SetFenced(func(ids []wire.ProcessorID) bool { return quorum.MayWin(*s.forecast.Load(), ids) })
 	s.Do(func() {
 		s.setSettings(o.Settings)
 		if s.quorum = o.Quorum; s.quorum != nil {
@@ -192,6 +199,9 @@ func (s *Service) Send(message []byte) {
 	s.send(abi.Record{Code: messageQuorum, Data: slices.Clone(message)})
 }
 
+// SetForecast implements Host.
+func (s *Service) SetForecast(f quorum.Forecast) { s.forecast.Store(&f) }
+
 // Do implements Host.
 func (s *Service) Do(f func()) {
 	s.mu.Lock()
@@ -200,14 +210,45 @@ func (s *Service) Do(f func()) {
 }
 
 // unlock releases s.mu. Any holder of the lock may have made the Quorum decide, so unlock first checks whether the messages of CPG
-// can stop waiting; see Conn.MustWait.
+// and the calls of libquorum can stop waiting; see Conn.MustWait and Conn.awaitResult.
 func (s *Service) unlock() {
-	if s.decided.Load() != s.ring.Seq && (s.quorum == nil || !s.quorum.Undecided()) {
-		s.decided.Store(s.ring.Seq)
-		close(s.decision)
-		s.decision = make(chan struct{})
+	defer s.mu.Unlock()
+	switch seq := s.ring.Seq; {
+	case s.decided.Load() == seq:
+	case s.quorum == nil || !s.quorum.Undecided():
+		s.decided.Store(seq)
+		s.noteTold()
+	case s.told != seq && s.quorum.Result().Ring.Seq == seq:
+		s.noteTold()
 	}
-	s.mu.Unlock()
+}
+
+// noteTold notes that programs have a result for the present ring, and wakes awaitDecision. s.mu is held.
+func (s *Service) noteTold() {
+	s.told = s.ring.Seq
+	close(s.decision)
+	s.decision = make(chan struct{})
+}
+
+// awaitDecision waits for a condition on s.decided or s.told, which it checks with the lock held. It returns false if the
+// service ends or done is closed before that.
+func (s *Service) awaitDecision(done <-chan struct{}, holds func() bool) bool {
+	for {
+		s.mu.Lock()
+		held := holds()
+		decision := s.decision
+		s.unlock()
+		if held {
+			return true
+		}
+		select {
+		case <-decision:
+		case <-s.ctx.Done():
+			return false
+		case <-done:
+			return false
+		}
+	}
 }
 
 // Configure replaces the settings after a reload. Keys that programs have created stay.

@@ -277,6 +277,8 @@ func (d *diagnoses) isTrue(n, o *node, c diagnosis.Claim) bool {
 		return !n.core.Session().Recovered()
 	case diagnosis.Silence:
 		return d.Now-from.lastAck >= claimed
+	case diagnosis.Overdue:
+		return n.set.Fenced && !d.isMajority(1+d.acknowledging(n, d.Now-claimed))
 	case diagnosis.Crash:
 		return o.set.Notice && (!o.up || o.life > 1)
 	case diagnosis.NoAcks:
@@ -349,4 +351,14 @@ func (p *parser) told(ids []wire.ProcessorID) condition {
 	return func(w *world) func() bool {
 		return forAll(ids, func(n *node) bool { return slices.Contains(w.diagnoses.lives[n.i].reported, diagnosis.Kind(word)) })(w)
 	}
+}
+
+// acknowledging returns the number of other members from which n has accepted an Ack after a time.
+func (d *diagnoses) acknowledging(n *node, since int64) (members int) {
+	for _, who := range n.core.Session().Members() {
+		if who.ID != n.id && d.pairRecord(d.node(who.ID), n).lastAck > since {
+			members++
+		}
+	}
+	return members
 }

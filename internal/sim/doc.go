@@ -159,7 +159,7 @@
 // (multicast comes back to its sender); ring off|on (the protocol can keep the memory of
 // arrivals); seal off|on (datagrams are encrypted, with one key for all processors);
 // notice off|on (each crash sends a crash notice; with "drop leave to IDS", some or all miss it);
-// congestion on|off (whether congestion control runs);
+// congestion on|off (whether congestion control runs); fenced off|on (as in place of Corosync);
 // poll off|on (arrivals are delivered ahead of their step, which follows after the duration think);
 // intervals resting|fixed (with detect 1s or more, idle processors send fewer heartbeats, or not);
 // timestamps pass|arrival (the time that a received datagram bears); incarnations local|wall (their clock);
@@ -179,7 +179,7 @@
 // no processor asks for passes without end; that none leaves its configuration alone because it
 // takes honest members for liars; that no key and nonce seal two different datagrams; and that
 // nothing panics. Members that hear each other must stay together, and their own congestion must cause no
-// configuration; see parted.go.
+// configuration; see parted.go. A fenced processor must soon notice that a majority has excluded it; see fenced.go.
 //
 // A bound on something that was never measured fails.
 //

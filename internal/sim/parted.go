@@ -20,6 +20,8 @@ import (
 // and still works with the other. No configuration can then have all three. A processor that
 // crashes, pauses or is cut off is no such third one, even if some lose it earlier than others.
 //
+// A fenced processor that lacks a majority is exempt, because it may have to go on alone (fenced.go).
+//
 // The rule is judged by what the world did to paths and processors. A silence that the protocol has
 // chosen excuses nothing, and neither does congestion that the cluster has caused.
 
@@ -211,7 +213,7 @@ func (p *parting) checkParted(n *node, c *member.Change) {
 		if p.lackedRepairs(n, since) || p.lackedRepairs(o, since) || n.isolatedByWrites() || o.isolatedByWrites() {
 			continue
 		}
-		if outages, filtered := p.outagesBetween(n, o, since); filtered || len(outages) > 0 {
+		if p.lostContact(n, o, since) || p.mayGoAlone(n, n.config.Members, since) || p.mayGoAlone(o, n.config.Members, since) {
 			continue
 		}
 		forces := func(third *node) bool {
@@ -222,6 +224,29 @@ func (p *parting) checkParted(n *node, c *member.Change) {
 				n, braces(c.Members), o)
 		}
 	}
+}
+
+// lostContact reports whether faults have come between two processors at a time or later.
+func (p *parting) lostContact(a, b *node, since int64) bool {
+	outages, filtered := p.outagesBetween(a, b, since)
+	return filtered || len(outages) > 0
+}
+
+// mayGoAlone reports whether a processor is fenced, and the members that have stayed in contact with it since a time are
+// no majority.
+func (p *parting) mayGoAlone(n *node, members []wire.Member, since int64) bool {
+	if !n.set.Fenced {
+		return false
+	}
+	staying := 0
+	for _, who := range members {
+		o := p.node(who.ID)
+		takesPart := o.up && o.who == who && !o.leaving && !o.wasBehind(since)
+		if o == n || takesPart && !p.lostContact(n, o, since) {
+			staying++
+		}
+	}
+	return !p.isMajority(staying)
 }
 
 // noteLost notes that the network has lost a datagram.

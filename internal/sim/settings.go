@@ -21,6 +21,7 @@ type settings struct {
 	Ring       bool       `option:"ring" choice:"off on"`               // whether the protocol may retain received datagrams in place instead of copying them
 	Seal       bool       `option:"seal" choice:"off on"`               // whether datagrams are encrypted
 	Notice     bool       `option:"notice" choice:"off on"`             // whether the host sends a crash notice when the processor crashes
+	Fenced     bool       `option:"fenced" choice:"off on"`             // whether the processor must soon notice that it was excluded; see fenced.go
 	Poll       bool       `option:"poll" choice:"off on"`               // whether the processor delivers arrivals before its protocol step, as evs.Handle.Poll does
 	Awake      bool       `option:"intervals" choice:"resting fixed"`   // whether idle processors keep their intervals, as up to 0.3.0
 	Timestamps bool       `option:"timestamps" choice:"pass arrival"`   // whether the kernel tells when a datagram has arrived

@@ -28,6 +28,7 @@ const (
 	Repeats       Kind = "repeats"   // claim that datagrams arrive twice, or far out of order
 	Unfetched     Kind = "unfetched" // claim that missing datagrams of the old configuration did not arrive during a change
 	Silence       Kind = "silence"   // claim that a peer was silent for Claim.Number ms
+	Overdue       Kind = "overdue"   // claim that too few members for a quorum have shown in Claim.Number ms that they are still members
 	Crash         Kind = "crash"     // claim that a peer has crashed or was closed
 	NoAcks        Kind = "no-acks"   // claim that a peer's periodic Beacons arrive, while its acknowledgements do not
 	Starved       Kind = "starved"   // claim that the reporting processor could not run for Claim.Number % of the time
@@ -69,6 +70,7 @@ var patterns = sync.OnceValue(func() []pattern {
 		{Repeats, regexp.MustCompile(`have arrived twice`)},
 		{Unfetched, regexp.MustCompile(`of the old one, and they did not come`)},
 		{Silence, regexp.MustCompile(`was silent for (\d+) ms`)},
+		{Overdue, regexp.MustCompile(`members have not shown for (\d+) ms`)},
 		{Crash, regexp.MustCompile(`its host has sent a crash notice`)},
 		{NoAcks, regexp.MustCompile(`its Beacons arrive, but no acknowledgements`)},
 		{Starved, regexp.MustCompile(`could not run for (\d+) %`)},

@@ -116,6 +116,11 @@ func (s *Service) update() {
 	own := s.known[s.host.NodeID()]
 	keys.Set("runtime.votequorum.two_node", cmap.Uint8(uint8(abi.Bool(s.settings.TwoNode))))
 	keys.Set("runtime.votequorum.wait_for_all_status", cmap.Uint8(uint8(abi.Bool(own.Has(quorum.WaitsForAll)))))
+	forecast := s.machine.Forecast()
+	s.host.SetForecast(forecast)
+	if s.announced.Quorate && !s.machine.Decided() && !quorum.MayWin(forecast, s.ring.Members) {
+		s.announce(s.machine.Provisional()) // the count could come too late for watchdog fencing
+	}
 	if s.machine.Decided() {
 		s.joined = s.joined || len(s.ring.Members) > 1
 		s.announce(s.machine.Result())
@@ -138,7 +143,7 @@ func (s *Service) announce(r quorum.Result) {
 			log, text = s.host.Logger().Warn, "not quorate"
 		}
 		log(text, "members", r.Members, "votes", r.Votes, "needed", r.Needed, "expected", r.Expected,
-			"waiting_for_all", s.known[s.host.NodeID()].Has(quorum.WaitsForAll))
+			"waiting_for_all", s.settings.WaitForAll && !r.Quorate)
 	}
 	for c, context := range s.trackers {
 		if r.Expected != old.Expected && c.Library == abi.LibraryVotequorum {

@@ -96,7 +96,7 @@ func falseClaims(all []logged, done []Done, o *Options) []logged {
 			})
 		}
 		switch l.Kind {
-		case diagnosis.Silence, diagnosis.NoAcks, diagnosis.Stall, diagnosis.Starved, diagnosis.Flapping, diagnosis.LateAnswers, diagnosis.Unfetched:
+		case diagnosis.Silence, diagnosis.NoAcks, diagnosis.Stall, diagnosis.Starved, diagnosis.Flapping, diagnosis.LateAnswers, diagnosis.Unfetched, diagnosis.Overdue:
 			return true // the machine may be overloaded
 		case diagnosis.OneWay, diagnosis.Repeats:
 			return overloaded || follows(0, Pause, Down, Loss, Partition, OneWay, Link, Multicast)

@@ -19,6 +19,7 @@ type configuration struct {
 	obligations []wire.ProcessorID // members whose last messages this processor must deliver even if they drop out, ascending by id
 	seen        wire.ConfigID      // highest configuration id that this processor has proposed or accepted; one refused as too high also raises it
 	seenBefore  wire.ConfigID      // highest configuration id seen before the last attempt to form a configuration began
+	presence    presence
 }
 
 // hasOthers reports whether this processor is not the only member.

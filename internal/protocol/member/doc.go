@@ -52,6 +52,7 @@
 //
 //	base           settings, phase, counters and intervals, which all parts read
 //	configuration  the current configuration
+//	presence       which members still show that they are in it
 //	outbox         writes datagrams, and keeps replies until the next step
 //	peer           what is known of one other processor; its comment says which part writes what
 //	neighbours     the peers: who is there, at which address, and who has failed
@@ -67,7 +68,8 @@
 //	leaving        leaves the cluster
 //
 // Machine has a file for each phase. machine_change.go says which trigger leads from one phase to the
-// next, machine_rest.go what an idle processor leaves out, and invariants.go what holds after each step.
+// next, machine_rest.go what an idle processor leaves out, machine_fenced.go how the losers of a partition
+// learn of it in time, and invariants.go what holds after each step.
 //
 // Package links chooses among the links of a processor. On each of them, the network may lose some
 // datagrams and let others pass. Several parts find ways around that:

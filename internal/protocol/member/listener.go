@@ -99,6 +99,9 @@ func (l *listener) read(now int64, p *peer, j *wire.Join, cast batch.Cast) {
 	if cast == batch.Unicast && !l.cfg.Unicast {
 		l.copies.noteUnicast(now, p, j)
 	}
+	if i := l.current.index(p); i >= 0 && j.Config == l.current.id {
+		l.current.presence.noteNamed(now, i)
+	}
 	p.seen = j.Seen
 	p.leaving, p.crashed = false, false
 	if begun, waits := j.Flags&wire.JoinBegun != 0, j.Flags&wire.JoinWaits != 0; begun != p.begun || waits != p.waits {

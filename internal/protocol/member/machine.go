@@ -152,6 +152,7 @@ func (m *Machine) Step(now int64, q Source, out *batch.SendBatch) {
 	m.application.close()
 	m.pauses.detect(now)
 	m.stepDuplicate(now)
+	m.checkOverdue(now)
 	m.stepPhase(now, q, out)
 	if m.leaving.step(now, q, out) {
 		m.change(now, leavesCluster)

@@ -43,7 +43,7 @@ const (
 	sizeChanges   // the datagram size must shrink or can grow again, which takes a new configuration
 	idTaken       // another processor uses this processor's id and has precedence, so this one must wait
 	idFree        // the other processor that used this processor's id has fallen silent
-	isolates      // this processor may have delivered other messages than the rest, so it forms a configuration alone
+	isolates      // this processor may have diverged from the rest, or been excluded, so it forms a configuration alone
 	leavesCluster // this processor departs on request, because the others need nothing more from it
 	numTriggers
 )

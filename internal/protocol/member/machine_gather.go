@@ -39,7 +39,7 @@ type gatherState struct {
 // step is due.
 func (m *Machine) stepGather(now int64, out *batch.SendBatch) int64 {
 	g := &m.gather
-	if m.sitsOut() {
+	if m.sitsOut() && !m.isolatesUrgently() {
 		return now + m.joinInterval
 	}
 	if m.isolation.wanted {

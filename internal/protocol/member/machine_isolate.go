@@ -25,7 +25,7 @@ import (
 
 // isolation tracks whether this processor must isolate itself.
 type isolation struct {
-	wanted    bool // whether this processor may have diverged, and must form a configuration alone before it rejoins the others
+	wanted    bool // whether this processor must form a configuration alone before it rejoins the others
 	unfetched int  // failed attempts to form the next configuration in which a datagram of the old one could not be fetched
 	survivors int  // number of members of the old configuration that took part in the last of those attempts
 }
@@ -71,10 +71,15 @@ func (m *Machine) isolateAfterForgery(now int64, why Problem) {
 	m.isolate(now, why)
 }
 
-// isolate makes this processor leave its configuration and form one alone, and reports why.
+// isolate makes this processor go on alone because it may have diverged.
 func (m *Machine) isolate(now int64, why Problem) {
-	m.report(why)
 	m.Counters.Aparts++
+	m.goAlone(now, why)
+}
+
+// goAlone makes this processor leave its configuration and form one alone, and reports why.
+func (m *Machine) goAlone(now int64, why Problem) {
+	m.report(why)
 	m.isolation.wanted = true
 	m.current.session.Freeze()
 	m.change(now, isolates)

@@ -30,7 +30,7 @@ func (n *neighbours) suspectMembers(now int64) (found bool) {
 			continue
 		}
 		limit := p.liveness.falseAlarms.limit(now, n.cfg.FailureTimeout)
-		if limit > n.cfg.FailureTimeout && n.current.session.Needs(i) && n.hasReliableMember(now) {
+		if limit > n.cfg.FailureTimeout && (n.cfg.isFenced() || n.current.session.Needs(i) && n.hasReliableMember(now)) {
 			limit = n.cfg.FailureTimeout
 		}
 		if s := n.silence(p, now); s > limit {

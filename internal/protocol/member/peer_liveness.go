@@ -100,7 +100,7 @@ func (l *liveness) exclude(hasLeft bool) {
 //
 // The count falls by one for each minute without a false alarm.
 // Nobody waits longer for a member whose silence stops the messages of the others (order.Session.Needs),
-// unless all members have a longer timeout.
+// unless all members have a longer timeout. A fenced processor never waits longer (machine_fenced.go).
 // The extended timeout only decides when a member begins Gather.
 // In Gather, all processors use FailureTimeout, so that they agree on who is silent.
 

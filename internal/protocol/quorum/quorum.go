@@ -13,7 +13,8 @@
 // TwoNode and the commands of an operator give it up on purpose.
 //
 // count.go counts, tie.go lets one of two halves win, reload.go changes the settings without breaking the invariant,
-// device.go takes the votes of a quorum device, and message.go has the reports and the operator's commands.
+// device.go takes the votes of a quorum device, forecast.go tells before the count who cannot win, and
+// message.go has the reports and the operator's commands.
 package quorum
 
 // Majority returns the least number of votes that is more than half of expected.

@@ -43,6 +43,7 @@ type host struct {
 	ring      Ring
 	side      int  // hosts on the same side reach each other
 	cutOff    bool // the device does not reach the arbiter, and does not poll
+	doomed    bool // the forecast has said that the ring loses, and the count is still to come
 
 	// What the arbiter remembers of the host:
 	granted Ring
@@ -136,10 +137,16 @@ func (w *world) stepHost(t *testing.T, h *host) {
 				ids = append(ids, uint32(m.ID))
 			}
 			h.ring = Ring{ids[0], e.Config.ID.Epoch}
+			wasQuorate := h.quorum.Result().Quorate
 			h.quorum.Change(int64(w.now), h.ring, ids)
+			h.doomed = wasQuorate && !MayWin(h.quorum.Forecast(), ids)
 		case engine.Deliver:
 			h.quorum.Receive(uint32(e.Sender.ID), e.Payload)
 		}
+		if h.doomed && h.isQuorate() {
+			t.Errorf("at %v, host %d wins against the forecast: %+v", w.now, h.id, h.quorum.Result())
+		}
+		h.doomed = h.doomed && !h.quorum.Decided()
 	}
 	if w.settings.DeviceVotes > 0 && h.ring != (Ring{}) && !h.cutOff && w.now%pollInterval == 0 {
 		h.quorum.Poll(int64(w.now), h.ring, w.ask(h))

@@ -1,0 +1,65 @@
+package member
+
+import (
+	"slices"
+
+	"stampede/order"
+	"stampede/wire"
+)
+
+// presence records when each member last showed that it is in the current configuration: by a datagram of the session,
+// or by a Join or Beacon that names the configuration. Other signs of life do not count, because a member that has gone
+// on without this processor still sends them.
+type presence struct {
+	session *order.Session
+	self    int                // place of this processor among the members
+	named   []int64            // by member: time (ns) of its last such Join or Beacon, plus this processor's pauses since
+	scratch []wire.ProcessorID // the last result of since, kept to reuse its memory
+}
+
+// begin starts the records of a new configuration. The survivors of the old one keep their times: the Install may have
+// been late, and they may have left the new configuration already.
+func (p *presence) begin(now int64, next *order.Session, self int, survivors []wire.ProcessorID) {
+	named := make([]int64, len(next.Members()))
+	for i, mb := range next.Members() {
+		named[i] = now
+		if p.session == nil || !listed(survivors, mb.ID) {
+			continue
+		}
+		if old, found := slices.BinarySearchFunc(p.session.Members(), mb.ID, compareID); found {
+			named[i] = p.lastShown(old)
+		}
+	}
+	*p = presence{session: next, self: self, named: named}
+}
+
+// noteNamed notes that a Join or Beacon of member i has named the configuration.
+func (p *presence) noteNamed(now int64, i int) { p.named[i] = now }
+
+// excusePause takes a pause of this processor, in ns, off the age of all records.
+func (p *presence) excusePause(now, pause int64) {
+	for i := range p.named {
+		p.named[i] = min(p.named[i]+pause, now)
+	}
+}
+
+// lastShown returns when member i last showed that it is in the configuration.
+func (p *presence) lastShown(i int) int64 {
+	// A session counts its own beginning as a sign of life of all members, and never hears this processor after that.
+	if heard := p.session.LastHeard(i); heard > p.session.LastHeard(p.self) {
+		return max(heard, p.named[i])
+	}
+	return p.named[i]
+}
+
+// since returns this processor and the members that were present at a time or later, ascending by id. The next call
+// overwrites the slice.
+func (p *presence) since(at int64) []wire.ProcessorID {
+	p.scratch = p.scratch[:0]
+	for i, mb := range p.session.Members() {
+		if i == p.self || p.lastShown(i) >= at {
+			p.scratch = append(p.scratch, mb.ID)
+		}
+	}
+	return p.scratch
+}
