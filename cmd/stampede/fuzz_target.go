@@ -73,7 +73,7 @@ const (
 	maxSentChecksums = 100_000 // most checksums of sent datagrams to keep; each is needed only until the capture shows the datagram
 )
 
-// suspectWait is how long the group must have been awaited for an interrupt to keep the datagrams.
+// suspectWait is how long a wait for the target or its group may last before a failure is suspected.
 const suspectWait = time.Second
 
 var (
@@ -158,6 +158,9 @@ func (x *attack) awaitMembers(ctx context.Context, datagrams <-chan capture.Data
 		case <-ctx.Done():
 			return errInterrupted
 		case <-timeout:
+			if time.Since(x.roster[x.target].lastHeard) > suspectWait { // it may have died since the last check
+				return x.check(ctx, datagrams)
+			}
 			return nil
 		case d, ok := <-datagrams:
 			if !ok {

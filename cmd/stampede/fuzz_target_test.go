@@ -86,7 +86,7 @@ func TestFuzzNamesOtherMembersThatHaveDied(t *testing.T) {
 		x.observe(capturedFrom(9, joinOf(5, 0))) // it never becomes a member
 		time.Sleep(time.Millisecond)
 		datagrams := make(chan capture.Datagram, 3)
-		time.AfterFunc(time.Second, func() {
+		time.AfterFunc(1500*time.Millisecond, func() {
 			datagrams <- *capturedFrom(1, nil)
 			datagrams <- *capturedFrom(2, nil)
 			datagrams <- *capturedFrom(3, joinOf(6, 0))
@@ -98,6 +98,17 @@ func TestFuzzNamesOtherMembersThatHaveDied(t *testing.T) {
 		if strings.Count(text, "\n") != 2 || !strings.Contains(text, ":3, has restarted") || !strings.Contains(text, ":4, has been silent") {
 			t.Error(text)
 		}
+	})
+}
+
+func TestFuzzFailsIfTheTargetDiesAfterTheLastRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		x := begunAttack(t)
+		time.Sleep(time.Millisecond)
+		if x.awaitMembers(t.Context(), make(chan capture.Datagram)) == nil {
+			t.Error("a silent target passes")
+		}
+		wantKept(t, x.keep, "00\n")
 	})
 }
 
