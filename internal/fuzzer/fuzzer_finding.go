@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 
@@ -99,13 +100,17 @@ func (f *fuzzer) repeat(ctx context.Context, t *Target, input string, flags ...s
 func (f *fuzzer) shrink(ctx context.Context, t *Target, path string) string {
 	f.say("%s: making the failing input smaller", t.name)
 	defer f.say("")
+	earlier, _ := os.ReadDir(filepath.Dir(path))
 	smaller := f.minimize(ctx, t, path)
 	if smaller == path {
 		return ""
 	}
 	report := f.reproduce(ctx, t, filepath.Base(smaller))
 	if report == "" || ctx.Err() != nil {
-		os.Remove(smaller)
+		// Inputs are named after their content, so this file can be the finding of an earlier run.
+		if !slices.ContainsFunc(earlier, func(e os.DirEntry) bool { return e.Name() == filepath.Base(smaller) }) {
+			os.Remove(smaller)
+		}
 		return ""
 	}
 	os.Remove(path)

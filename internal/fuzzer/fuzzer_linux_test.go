@@ -88,6 +88,17 @@ func FuzzSlow(f *testing.F) {
 	})
 }
 
+// FuzzStateful fails from its first long input on.
+func FuzzStateful(f *testing.F) {
+	broken := false
+	f.Fuzz(func(t *testing.T, b []byte) {
+		broken = broken || len(b) > 1
+		if broken {
+			t.Fatal("the cause")
+		}
+	})
+}
+
 var sink []byte
 
 func FuzzHealthy(f *testing.F) { misbehave(f, func() {}) }
@@ -194,6 +205,25 @@ func TestFindingIsPrintedAndSavedBeforeItIsShrunk(t *testing.T) {
 		}
 		if !strings.HasSuffix(out.text, filepath.Base(kept[0])+"$' example.com/wire\n\n") {
 			t.Errorf("%s: the last command does not name %s\n%s", name, kept[0], out.text)
+		}
+	}
+}
+
+func TestShrinkingKeepsAnEarlierFinding(t *testing.T) {
+	target := enterFaultyModule(t, "FuzzStateful")[0]
+	f := fuzzer{scratch: t.TempDir(), cache: t.TempDir(), hang: effort{time.Minute, time.Minute}}
+	testenv.Must(t, f.build(t.Context(), &target, "-fuzz=."))
+	path := filepath.Join(target.dir, "testdata/fuzz", target.name, "long")
+	testenv.Must(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	testenv.Must(t, os.WriteFile(path, []byte("go test fuzz v1\n[]byte(\"long\")\n"), 0o600))
+	earlier := f.minimize(t.Context(), &target, path)
+	if earlier == path {
+		t.Fatal("the input was not made smaller")
+	}
+	f.shrink(t.Context(), &target, path)
+	for _, kept := range []string{earlier, path} {
+		if _, err := os.Stat(kept); err != nil {
+			t.Error(err)
 		}
 	}
 }
