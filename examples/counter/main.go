@@ -61,8 +61,7 @@ func main() {
 	}
 	id, err := strconv.ParseUint(os.Args[1], 10, 32)
 	check(err)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	ctx := context.Background()
 	p, err := evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.2:5500")})
 	check(err)
 	h, err := p.Handle(evs.HandleOptions{})
@@ -70,7 +69,9 @@ func main() {
 	// Voters bootstraps the service. With a Dir, drop the list afterwards; a service in memory keeps it.
 	r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}, Dir: "counters-" + os.Args[1]})
 	check(err)
-	check(p.Start(context.Background()))
+	check(p.Start(ctx))
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the program at once.
 	http.Handle("POST /{name}", increment(r))
 	http.HandleFunc("GET /metrics", func(w http.ResponseWriter, _ *http.Request) { replica.WriteMetrics(w, r) }) // for Prometheus
 	go func() { log.Fatal(http.ListenAndServe("localhost:"+strconv.FormatUint(8000+id, 10), nil)) }()

@@ -72,16 +72,16 @@ func (m *reminders) Restore(in io.Reader) error {
 
 // serve runs one replica, until it fails or gets SIGINT or SIGTERM.
 func serve(ctx context.Context, id int) error {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	defer stop()
 	p := must(evs.New(evs.Config{ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.6:5500")}))
 	h := must(p.Handle(evs.HandleOptions{}))
 	// Voters bootstraps the service. With a Dir, drop the list afterwards; a service in memory keeps it.
 	r := must(replica.Open(ctx, h, &reminders{byTopic: map[uint64]reminder{}}, replica.Options{
 		Name: "reminders", Voters: []evs.ProcessorID{1, 2, 3}, Dir: fmt.Sprint("reminders-", id), MinVersion: 1, MaxVersion: 1,
 	}))
-	must(p, p.Start(context.Background()))
+	must(p, p.Start(ctx))
 	defer p.Leave(context.Background()) // The others go on at once.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop) // A second signal ends the program at once.
 	err := r.Serve(ctx, must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", 7200+id))), replica.AllowAll)
 	if ctx.Err() != nil {
 		err = nil // A signal is no failure.

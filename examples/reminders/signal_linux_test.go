@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net"
 	"os"
 	"os/exec"
 	"syscall"
@@ -21,22 +22,52 @@ func TestMain(m *testing.M) {
 	os.Exit(testenv.Run(m))
 }
 
-func TestSIGTERMSealsTheLog(t *testing.T) {
+// prepare gives the test its own directory and network, and returns a function that starts a replica.
+func prepare(t *testing.T) (start func(id string) *rig.Process) {
 	testenv.NotShort(t)
 	testenv.Namespace(t, "ip link set lo up") // The program's ports are fixed.
 	self, err := os.Executable()
 	testenv.Must(t, err)
 	t.Setenv(asProgram, "1")
 	t.Chdir(t.TempDir())
-	exists := func(name string) error {
-		_, err := os.Stat("reminders-1/" + name)
-		return err
+	return func(id string) *rig.Process { return rig.Spawn(t, exec.Command(self, id)) }
+}
+
+// bootstrap starts three replicas, and returns the first one when it serves clients and has written to its log.
+func bootstrap(t *testing.T) *rig.Process {
+	start := prepare(t)
+	first := start("1")
+	start("2")
+	start("3")
+	rig.Await(t, "the bootstrap", func() error {
+		if _, err := os.Stat("reminders-1/log-2"); err != nil { // The switch to version 1 begins this file.
+			return err
+		}
+		conn, err := net.Dial("tcp", "127.0.0.1:7201")
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	return first
+}
+
+func TestSIGTERMSealsTheLog(t *testing.T) {
+	p := bootstrap(t)
+	p.Stop(t, syscall.SIGTERM)
+	testenv.Must(t, p.Wait(t))
+	_, err := os.Stat("reminders-1/log-3")
+	testenv.Must(t, err)
+}
+
+func TestSIGTERMEndsAStartThatHangs(t *testing.T) {
+	start := prepare(t)
+	testenv.Must(t, os.Mkdir("reminders-1", 0o700))
+	awaitHang := rig.BlockWriters(t, "reminders-1/lock")
+	p := start("1")
+	awaitHang()
+	testenv.Must(t, p.Signal(syscall.SIGTERM))
+	if err := p.Wait(t); p.Cmd.ProcessState.Exited() {
+		t.Errorf("the program has exited with %v, want its end by the signal", err)
 	}
-	first := rig.Spawn(t, exec.Command(self, "1"))
-	rig.Spawn(t, exec.Command(self, "2"))
-	rig.Spawn(t, exec.Command(self, "3"))
-	rig.Await(t, "the bootstrap", func() error { return exists("snapshot-1") })
-	first.Stop(t, syscall.SIGTERM)
-	testenv.Must(t, first.Wait(t))
-	testenv.Must(t, exists("log-2"))
 }
