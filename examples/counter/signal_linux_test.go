@@ -3,7 +3,6 @@ package main
 import (
 	"net"
 	"os"
-	"os/exec"
 	"syscall"
 	"testing"
 
@@ -11,31 +10,11 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// The test binary plays the program if this variable is set.
-const asProgram = "EXAMPLE_AS_PROGRAM"
-
-func TestMain(m *testing.M) {
-	if os.Getenv(asProgram) != "" {
-		main()
-		return
-	}
-	os.Exit(testenv.Run(m))
-}
-
-// prepare gives the test its own directory and network, and returns a function that starts a replica.
-func prepare(t *testing.T) (start func(id string) *rig.Process) {
-	testenv.NotShort(t)
-	testenv.Namespace(t, "ip link set lo up") // The program's ports are fixed.
-	self, err := os.Executable()
-	testenv.Must(t, err)
-	t.Setenv(asProgram, "1")
-	t.Chdir(t.TempDir())
-	return func(id string) *rig.Process { return rig.Spawn(t, exec.Command(self, id)) }
-}
+func TestMain(m *testing.M) { rig.ExampleMain(m, main) }
 
 // bootstrap starts three replicas, and returns the first one when it serves clients and has written to its log.
 func bootstrap(t *testing.T) *rig.Process {
-	start := prepare(t)
+	start := rig.PrepareExample(t)
 	first := start("1")
 	start("2")
 	start("3")
@@ -61,7 +40,7 @@ func TestSIGTERMSealsTheLog(t *testing.T) {
 }
 
 func TestSIGTERMEndsAStartThatHangs(t *testing.T) {
-	start := prepare(t)
+	start := rig.PrepareExample(t)
 	testenv.Must(t, os.Mkdir("counters-1", 0o700))
 	awaitHang := rig.BlockWriters(t, "counters-1/lock")
 	p := start("1")
