@@ -22,7 +22,7 @@ import (
 //	  3 s  1, 2 and 3 go on. 4 and 5 try in vain to form a configuration
 //	4.5 s  1, 2 and 3 are overdue, so 4 and 5 each go on alone
 //
-// Members that might be quorate never part for this reason, however long their change takes.
+// Members that might be quorate without newcomers never part for this reason, however long their change takes.
 
 // SetFenced makes this processor a fenced one. mayWin reports whether a configuration of some processors, ascending by
 // id, might be quorate. It must neither block nor keep the slice.

@@ -88,6 +88,7 @@ func (m *Machine) goAlone(now int64, why Problem) {
 // freeze freezes the old configuration, because an attempt to form the next one begins. It
 // returns false if this processor must isolate itself first.
 func (m *Machine) freeze(now int64) bool {
+	m.current.presence.noteAttempt(now)
 	if m.current.session != nil {
 		m.current.session.Freeze()
 		m.checkAlarm(now, netip.AddrPort{})

@@ -14,15 +14,16 @@ type presence struct {
 	session *order.Session
 	self    int                // place of this processor among the members
 	named   []int64            // by member: time (ns) of its last such Join or Beacon, plus this processor's pauses since
+	attempt int64              // time (ns) at which the last attempt to form a configuration began, plus the pauses since
 	scratch []wire.ProcessorID // the last result of since, kept to reuse its memory
 }
 
-// begin starts the records of a new configuration. The survivors of the old one keep their times: the Install may have
-// been late, and they may have left the new configuration already.
-func (p *presence) begin(now int64, next *order.Session, self int, survivors []wire.ProcessorID) {
+// begin starts the records of a new configuration. The Install may have been late, and the members may have left again
+// already. So survivors keep their times, and newcomers get the beginning of the attempt, after which each has said Hold.
+func (p *presence) begin(next *order.Session, self int, survivors []wire.ProcessorID) {
 	named := make([]int64, len(next.Members()))
 	for i, mb := range next.Members() {
-		named[i] = now
+		named[i] = p.attempt
 		if p.session == nil || !listed(survivors, mb.ID) {
 			continue
 		}
@@ -33,11 +34,15 @@ func (p *presence) begin(now int64, next *order.Session, self int, survivors []w
 	*p = presence{session: next, self: self, named: named}
 }
 
+// noteAttempt notes that an attempt to form the next configuration begins.
+func (p *presence) noteAttempt(now int64) { p.attempt = now }
+
 // noteNamed notes that a Join or Beacon of member i has named the configuration.
 func (p *presence) noteNamed(now int64, i int) { p.named[i] = now }
 
 // excusePause takes a pause of this processor, in ns, off the age of all records.
 func (p *presence) excusePause(now, pause int64) {
+	p.attempt = min(p.attempt+pause, now)
 	for i := range p.named {
 		p.named[i] = min(p.named[i]+pause, now)
 	}
