@@ -22,8 +22,9 @@ func (s *scene) isMajority(processors int) bool { return 2*processors > len(s.no
 // overlap observes the rule.
 type overlap struct {
 	*scene
-	entered    map[wire.ConfigID]int // number of members that have entered each configuration
-	exclusions []exclusion           // by node
+	entered    map[wire.ConfigID]int   // number of members that have entered each configuration
+	begun      map[wire.ConfigID]int64 // time (ns) at which the first member entered each configuration
+	exclusions []exclusion             // by node
 }
 
 // exclusion is a configuration in which a majority has gone on without a processor.
@@ -34,7 +35,7 @@ type exclusion struct {
 }
 
 func observeOverlap(s *scene) {
-	o := &overlap{scene: s, entered: map[wire.ConfigID]int{}, exclusions: make([]exclusion, len(s.nodes))}
+	o := &overlap{scene: s, entered: map[wire.ConfigID]int{}, begun: map[wire.ConfigID]int64{}, exclusions: make([]exclusion, len(s.nodes))}
 	s.onStart.subscribe(func(n *node) { o.exclusions[n.i] = exclusion{} })
 	s.onResume.subscribe(func(n *node) { o.exclusions[n.i].since = s.Now })
 	s.onEnter.subscribe(o.noteEntered)
@@ -44,11 +45,19 @@ func observeOverlap(s *scene) {
 
 // overlaps reports whether a processor is in a majority that is older than the one that has excluded it.
 func (o *overlap) overlaps(n *node) bool {
-	return n.up && n.config != nil && o.isMajority(len(n.config.Members)) && n.config.ID.Compare(o.exclusions[n.i].config) < 0
+	if !n.up || n.config == nil || !o.isMajority(len(n.config.Members)) {
+		return false
+	}
+	// The ids alone are not enough: they can fall when all members of the other configuration have restarted.
+	own, other := n.config.ID, o.exclusions[n.i].config
+	return own.Compare(other) < 0 && o.begun[own] <= o.begun[other]
 }
 
 func (o *overlap) noteEntered(e entering) {
 	c := e.change
+	if o.entered[c.ID] == 0 {
+		o.begun[c.ID] = o.Now
+	}
 	o.entered[c.ID]++
 	if o.entered[c.ID] < len(c.Members) || !o.isMajority(len(c.Members)) {
 		return

@@ -12,6 +12,19 @@ func TestFencedWorlds(t *testing.T) {
 	search(t, Search{First: *firstSeed, Seeds: min(seedCount(6), max(*seeds, 100)), Shape: Shape{Fenced: 100}})
 }
 
+func TestRareFencedWorlds(t *testing.T) {
+	for name, seed := range map[string]uint64{
+		"an Ack arrives with the Install":       447,
+		"old datagrams arrive after a pause":    481,
+		"one that goes alone ends the majority": 5012,
+		"ids fall after restarts":               5947,
+	} {
+		t.Run(name, func(t *testing.T) {
+			search(t, Search{First: seed, Seeds: 1, Shape: Shape{Fenced: 100, Lies: 20, Attacks: 20}})
+		})
+	}
+}
+
 func TestOneFaultKeepsFencedWinnersTogether(t *testing.T) {
 	runSeeds(t, 12, func(seed uint64) string { return oneFault(seed, 3+int(seed%4)) })
 }

@@ -242,7 +242,8 @@ func (p *parting) mayGoAlone(n *node, members []wire.Member, since int64) bool {
 	for _, who := range members {
 		o := p.node(who.ID)
 		takesPart := o.up && o.who == who && !o.leaving && !o.wasBehind(since)
-		if o == n || takesPart && !p.lostContact(n, o, since) {
+		hasParted := o.config == nil || !slices.Contains(o.config.Members, n.who) // that was judged when it happened
+		if o == n || takesPart && !hasParted && !p.lostContact(n, o, since) {
 			staying++
 		}
 	}

@@ -104,6 +104,7 @@ func (m *Machine) receiveInConfig(now int64, h *wire.Header, b []byte, from neti
 		m.Counters.Stale++
 		return
 	}
+	m.current.presence.noteDatagram(now, h)
 	m.current.session.Receive(now, h, b, from, chunk)
 	m.checkAlarm(now, from)
 }

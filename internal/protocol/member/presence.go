@@ -12,6 +12,7 @@ import (
 // on without this processor still sends them.
 type presence struct {
 	session *order.Session
+	begunAt int64              // time (ns) at which the configuration was installed
 	self    int                // place of this processor among the members
 	named   []int64            // by member: time (ns) of its last such Join or Beacon, plus this processor's pauses since
 	attempt int64              // time (ns) at which the last attempt to form a configuration began, plus the pauses since
@@ -31,7 +32,7 @@ func (p *presence) begin(next *order.Session, self int, survivors []wire.Process
 			named[i] = p.lastShown(old)
 		}
 	}
-	*p = presence{session: next, self: self, named: named}
+	*p = presence{session: next, begunAt: now, self: self, named: named}
 }
 
 // noteAttempt notes that an attempt to form the next configuration begins.
@@ -39,6 +40,20 @@ func (p *presence) noteAttempt(now int64) { p.attempt = now }
 
 // noteNamed notes that a Join or Beacon of member i has named the configuration.
 func (p *presence) noteNamed(now int64, i int) { p.named[i] = now }
+
+// noteDatagram notes an Ack that arrives together with the installation. The session's own record of it could not be told
+// from the beginning of the session.
+func (p *presence) noteDatagram(now int64, h *wire.Header) {
+	if now == p.begunAt && h.Kind == wire.KindAck {
+		p.noteSender(h.Sender)
+	}
+}
+
+func (p *presence) noteSender(id wire.ProcessorID) {
+	if i, found := slices.BinarySearchFunc(p.session.Members(), id, compareID); found {
+		p.named[i] = p.begunAt
+	}
+}
 
 // excusePause takes a pause of this processor, in ns, off the age of all records.
 func (p *presence) excusePause(now, pause int64) {
