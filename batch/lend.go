@@ -20,7 +20,7 @@ import "stampede/wire"
 
 const (
 	// DefaultMinLendBytes is the size from which a message is lent instead of copied.
-	// Lending can cost less from about 8 kB on (BenchmarkCrossover, which leaves out telling
+	// On some CPUs, lending can cost less from about 8 kB on (BenchmarkCrossover, which leaves out telling
 	// the program that its memory is free). But it gains little, and programs may rely
 	// on shorter messages being copied.
 	DefaultMinLendBytes = 128 << 10
