@@ -36,7 +36,7 @@ func (m *Machine) install(now int64) {
 	if last != nil {
 		m.current.session.InheritLimit(now, last)
 	}
-	m.current.presence.begin(m.current.session, c.Self, a.survivors)
+	m.current.presence.begin(now, m.current.session, c.Self, a.survivors)
 	if returns {
 		m.current.session.NoteReturn(now)
 	}

@@ -21,7 +21,7 @@ type presence struct {
 
 // begin starts the records of a new configuration. The Install may have been late, and the members may have left again
 // already. So survivors keep their times, and newcomers get the beginning of the attempt, after which each has said Hold.
-func (p *presence) begin(next *order.Session, self int, survivors []wire.ProcessorID) {
+func (p *presence) begin(now int64, next *order.Session, self int, survivors []wire.ProcessorID) {
 	named := make([]int64, len(next.Members()))
 	for i, mb := range next.Members() {
 		named[i] = p.attempt
