@@ -111,8 +111,7 @@ func (r *release) testStoredService(t *testing.T) {
 func (r *release) buildTally(t *testing.T) (older, newer string) {
 	const source = "internal/suites/compat/testdata/tally"
 	older = r.once("tally-"+r.version, func(path string) {
-		released := r.overlay(t, func(path string) bool { return !strings.HasPrefix(path, source) })
-		output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, released, "./"+source)
+		r.build(t, path, "./"+source, func(path string) bool { return !strings.HasPrefix(path, source) })
 	})
 	return older, r.once("tally", func(path string) { output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, "./"+source) })
 }

@@ -74,8 +74,17 @@ type release struct {
 	older   string   // the released program
 	next    *release // nil for the newest
 
-	building sync.Once // of older
+	building   sync.Once // of older
+	buildFlags []string  // further flags for the released source
 }
+
+// build builds a program, with the released versions of the files for which f is true.
+func (r *release) build(t *testing.T, program, pkg string, f func(path string) bool) {
+	command := []string{"env", "GOGC=400", "go", "build", "-ldflags=-s", "-o", program, r.overlay(t, f)} // Compilers allocate much.
+	output(t, r.root, slices.Concat(command, r.buildFlags, []string{pkg})...)
+}
+
+func everyFile(string) bool { return true }
 
 // since skips a test if the release is older than the one that first had its subject.
 func (r *release) since(t *testing.T, first string) {
@@ -131,6 +140,10 @@ var formatTests = []releaseTest{
 func TestRelease(t *testing.T) {
 	releases := load(t)
 	last := releases[len(releases)-1:]
+	for _, r := range releases[:len(releases)-1] {
+		// These run only briefly here, and compile a third faster without optimization.
+		r.buildFlags = []string{"-gcflags=./...=-N -l -dwarf=false"}
+	}
 	runAll(1, subtests(t, serialTests, last))
 	runAll(parallelism, slices.Concat(
 		subtests(t, goTests("0"), last),
@@ -185,7 +198,7 @@ type releaseTest struct {
 func (c releaseTest) run(t *testing.T, r *release) {
 	t.Run(c.name+"/"+r.version, func(t *testing.T) {
 		r.building.Do(func() { // here, so that -run saves the builds of other releases
-			output(t, r.root, "go", "build", "-ldflags=-s", "-o", r.older, r.overlay(t, func(string) bool { return true }), "./cmd/stampede")
+			r.build(t, r.older, "./cmd/stampede", everyFile)
 		})
 		c.test(r, t)
 	})

@@ -46,7 +46,7 @@ func (r *release) testAPI(t *testing.T) {
 
 // api returns the packages of the release that are not internal.
 func (r *release) api(t *testing.T) *apidiff.Module {
-	return r.loadAPI(t, r.overlay(t, func(string) bool { return true }))
+	return r.loadAPI(t, append([]string{r.overlay(t, everyFile)}, r.buildFlags...)...)
 }
 
 // loadAPI returns the packages that are not internal, as the go command sees them with some flags. It takes their types from the

@@ -64,7 +64,7 @@ func (r *release) testVersions(t *testing.T) {
 // buildKV returns the released and the present program of examples/kv.
 func (r *release) buildKV(t *testing.T) (older, newer string) {
 	older = r.once("kv-"+r.version, func(path string) {
-		output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, r.overlay(t, func(string) bool { return true }), "./examples/kv")
+		r.build(t, path, "./examples/kv", everyFile)
 	})
 	return older, r.once("kv", func(path string) { output(t, r.root, "go", "build", "-ldflags=-s", "-o", path, "./examples/kv") })
 }
