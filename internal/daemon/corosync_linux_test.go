@@ -23,6 +23,7 @@ import (
 	"stampede/internal/corosync/cmap"
 	"stampede/internal/ipc"
 	"stampede/internal/ipc/ipcio"
+	"stampede/internal/protocol/quorum"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 )
@@ -193,6 +194,7 @@ type undecided struct {
 func (q *undecided) Start(h corosync.Host) { q.host = h }
 func (q *undecided) Enter(corosync.Ring)   {}
 func (q *undecided) Undecided() bool       { return !q.decided.Load() }
+func (q *undecided) Result() quorum.Result { return quorum.Result{} }
 
 func TestCPGMessagesWaitForTheQuorum(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
