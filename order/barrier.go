@@ -34,8 +34,7 @@ func (s *Session) take(q Source, dst []batch.Datagram) (n, backlog int) {
 // regular configuration it lifts it in any case, because all members must deliver the same messages there.
 func (dv *delivery) deliverToBarrier() {
 	dv.deliverOrdered()
-	own := dv.sender.self
-	passed := dv.sender.messageThrough[(own.cursor.seq-1)&own.mask] >= dv.barrier
+	passed := dv.lastOwn() >= dv.barrier
 	switch {
 	case dv.phase == endingRegular && !dv.buffers.exhausted:
 		dv.barrier = 0

@@ -17,11 +17,12 @@ var (
 
 // Reasons for which a processor ends; see [Processor.Err]. Test for them with errors.Is.
 var (
-	// ErrLeft is the usual end after Leave: all members of the last configuration have the
-	// processor's messages. Members that were lost before the call of Leave may lack them.
+	// ErrLeft is the usual end after Leave: the processor has delivered its own messages, and all members
+	// of the last configuration have them. Members that were lost before the call of Leave may lack them.
 	ErrLeft = errors.New("engine: the processor leaves or has left the cluster")
 	// ErrUnconfirmed is the end after Leave if some member may lack messages: it has not confirmed
 	// them in time, or half of the members or more were lost after the call, before all had confirmed them.
+	// That member can be this processor, if the program has not taken its events in time.
 	ErrUnconfirmed = errors.New("engine: the processor has left, but not all members have confirmed its messages")
 	// ErrDuplicateID ends a new processor whose ID another one has been using for 10 seconds.
 	ErrDuplicateID = errors.New("engine: another processor has the same Config.ID")
@@ -124,7 +125,7 @@ func (p *Processor) Deadline() time.Duration { return p.local.deadline() }
 // own end. The others go on at once, without Config.FailureTimeout.
 func (p *Processor) Leave() {
 	p.local.leaving = true
-	p.local.core.IntendToLeave()
+	p.local.core.IntendToLeave(p.local.sent)
 }
 
 // Err returns nil while the processor runs, and then why it has ended: ErrLeft, ErrUnconfirmed or
