@@ -21,49 +21,32 @@ func main() {
 		log.Fatal("usage: hello 1|2|3")
 	}
 	id, err := strconv.ParseUint(os.Args[1], 10, 32)
-	if err != nil {
-		log.Fatal(err)
-	}
-	log.Fatal(run(context.Background(), evs.ProcessorID(id)))
+	check(err)
+	run(context.Background(), evs.ProcessorID(id), []byte(os.Args[1]))
 }
 
-func run(ctx context.Context, id evs.ProcessorID) error {
-	p, err := evs.New(evs.Config{
-		ID:            id,
-		Expect:        evs.Expected{Count: 3},
-		StartTogether: true, // Start waits until all three are there
-		Multicast:     netip.MustParseAddrPort("239.192.7.1:5500"),
-	})
-	if err != nil {
-		return err
-	}
+func run(ctx context.Context, id evs.ProcessorID, name []byte) {
+	multicast := netip.MustParseAddrPort("239.192.7.1:5500")
+	p, err := evs.New(evs.Config{ID: id, Multicast: multicast, Expect: evs.Expected{Count: 3}, StartTogether: true})
+	check(err)
 	defer p.Close()
 	h, err := p.Handle(evs.HandleOptions{})
-	if err != nil {
-		return err
-	}
-	if err := h.Join(ctx, evs.GroupNamed("news")); err != nil {
-		return err
-	}
+	check(err)
+	groups := []evs.Group{evs.GroupNamed("news")}
+	check(h.Join(ctx, groups...))
 	fmt.Println("waiting for processors 1, 2 and 3")
-	if err := p.Start(ctx); err != nil {
-		return err
-	}
+	check(p.Start(ctx))
 	go func() {
 		for range time.Tick(time.Second) {
-			err := h.McastJoined(ctx, evs.Agreed, fmt.Appendf(nil, "hello from %d", id))
+			err := h.McastGroups(ctx, evs.Agreed, groups, []byte("hello from "), name)
 			if errors.Is(err, evs.ErrWouldBlock) {
 				continue // unread events have piled up: retry at the next tick
 			}
-			if err != nil {
-				log.Fatal(err)
-			}
+			check(err)
 		}
 	}()
 	for e, err := range h.Events(ctx) {
-		if err != nil {
-			return err
-		}
+		check(err)
 		switch e.Kind {
 		case evs.Regular:
 			fmt.Println("members are now", e.Config.Members)
@@ -71,5 +54,10 @@ func run(ctx context.Context, id evs.ProcessorID) error {
 			fmt.Printf("%d: %s\n", e.Sender, e.Payload)
 		}
 	}
-	return nil
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
 }
