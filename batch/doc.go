@@ -1,16 +1,15 @@
-// Package batch manages the memory of datagrams. It packs messages into
-// datagrams, groups datagrams into trains that one system call can send, and
-// provides the buffers in which received fragments are joined to messages.
+// Package batch packs messages into datagrams, and datagrams into batches for sendmmsg.
+// It also provides the buffers in which received fragments are joined to messages.
 //
 // A program that only sends and receives datagrams with package sock needs two
-// types: SendBatch, which it fills with AddParts, and Received, which it reads with
-// Datagrams. Packer and Unpacker add messages that are smaller or larger than a
-// datagram. The rest serves Stampede's protocol.
+// types: [SendBatch], which it fills with [SendBatch.AddParts], and [Received], which it
+// reads with [Received.Datagrams]. [Packer] and [Unpacker] add messages that are smaller
+// or larger than a datagram. The rest serves Stampede's protocol.
 //
 // The package starts no goroutines and uses no locks, clocks or sockets. No
 // type is safe for concurrent use. The caller provides all memory for data when
-// it creates an Arena, a Pool or a Queue. If that memory is exhausted, calls
-// return nil or ErrFull; they never allocate more and never block. An Unpacker
+// it creates an [Arena], a [Pool] or a [Queue]. If that memory is exhausted, calls
+// return nil or [ErrFull]; they never allocate more and never block. An Unpacker
 // allocates up to its limit. In steady state no call allocates.
 //
 // # Messages over a socket
@@ -48,15 +47,14 @@
 //
 // # Ownership of memory
 //
-// Data is not copied on its way through the process. Instead, its memory
-// changes owners:
+// After [Packer.Append] has copied a message, its memory changes owners:
 //
 //	sending:   Arena → Packer → Pop → SendBatch, history → Release → Arena
 //	receiving: Arena → receive ring → Received → history, application → Release → Arena
 //
-// An Arena consists of chunks of 64 KiB. A Chunk contains many datagrams and
+// An Arena consists of chunks of 64 KiB. A [Chunk] contains many datagrams and
 // counts the references to it. When the last one is released, the chunk returns
-// to its arena. A Slab copies small datagrams together, so that a kept datagram
+// to its arena. A [Slab] copies small datagrams together, so that a kept datagram
 // of 100 bytes does not occupy a whole chunk. A Pool provides contiguous buffers
 // for messages that arrive in fragments.
 //
@@ -70,7 +68,7 @@
 // ones. If the rest is too small for a useful fragment (at most one sixteenth
 // of the datagram), it is padded with zeros. So all waiting datagrams but the
 // last have the full size and are adjacent in memory, and the kernel reads a
-// train of them as one piece.
+// GSO batch (train) of them as one piece.
 //
 // There is no timer. When only the open datagram is left, Pop closes it. So a
 // single message is sent at once, and a busy sender fills its datagrams.
@@ -88,7 +86,7 @@
 // # When the configuration changes
 //
 // A Packer serves one configuration of the cluster; a Queue serves all of them,
-// one after the other. When a configuration begins, Queue.Repack takes all
+// one after the other. When a configuration begins, [Queue.Repack] takes all
 // messages that were not sent completely and packs them for the new size of
 // datagrams, under their old numbers. In this example, message 8 has two
 // fragments, and only the first was popped and sent:

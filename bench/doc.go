@@ -4,8 +4,11 @@
 // Each host of a run is a process of its own, a worker, so that hosts share nothing
 // but the network. With a daemon, a host has several: the daemon and its clients.
 //
-// A [Request] becomes a [Plan], which lists a [Scenario] for each run, and [Run] returns a [Result] for each. The workers never see
-// a Scenario: it is compiled into their workload, site and fault (package bench/internal/worker).
+// Most users want the command stampede bench. In Go, start from [Default], call [Request.Plan] and [Run], and call
+// [Work] in each child process. The [Plan] lists a [Scenario] for each run, and Run returns a [Result] for each.
+package bench
+
+// The workers never see a Scenario: it is compiled into their workload, site and fault (package bench/internal/worker).
 //
 // The names of the files begin with their subject:
 //
@@ -14,4 +17,3 @@
 //	run       the parent: builds programs, starts the workers on their hosts, repeats disturbed runs, and sweeps rates
 //	result    judges a run, compares it with other and earlier runs, and takes medians
 //	report    shows results as tables and pages, and writes them to files
-package bench

@@ -22,6 +22,17 @@ func ExampleEach() {
 	// dropped_too_big 0
 }
 
+func ExampleHistogram() {
+	var micros perf.Histogram
+	for latency := range int64(1000) {
+		micros.Record(latency + 1)
+	}
+
+	// The exact median is 500. A quantile can be up to 1/16 too high.
+	fmt.Println(micros.Count(), micros.Quantile(0.5), micros.Max())
+	// Output: 1000 511 1000
+}
+
 func ExampleWritePrometheus() {
 	var counters struct {
 		Requests uint64
