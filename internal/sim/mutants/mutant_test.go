@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -23,6 +24,7 @@ import (
 //	mutant NAME
 //	drops SECTION                              where its rule is: a number in docs/protocol.md, "security" or "replication"
 //	caught WORLD as CLASS...                   a scenario's name, a seed, or loaded-SEED
+//	caught FIRST..LAST as CLASS...             a range of seeds, in which some random world must fail
 //	caught go test PACKAGE TEST
 //	harmless: why nothing breaks without it
 //	in FILE
@@ -43,10 +45,11 @@ type mutant struct {
 
 // catch is a world or a test that is known to fail with a mutant.
 type catch struct {
-	world   string
-	classes []string
-	pkg     string // of the test
-	test    string
+	world       string
+	first, last int // seeds, if world is a range
+	classes     []string
+	pkg         string // of the test
+	test        string
 }
 
 // piece is one replacement.
@@ -124,7 +127,13 @@ func (m *mutant) parseCatch(words []string) bool {
 	case len(words) == 4 && words[0] == "go" && words[1] == "test":
 		m.known = append(m.known, catch{pkg: words[2], test: words[3]})
 	case len(words) >= 3 && words[1] == "as":
-		m.known = append(m.known, catch{world: words[0], classes: words[2:]})
+		c := catch{world: words[0], classes: words[2:]}
+		if strings.Contains(c.world, "..") {
+			if _, err := fmt.Sscanf(c.world, "%d..%d", &c.first, &c.last); err != nil || c.last <= c.first {
+				return false
+			}
+		}
+		m.known = append(m.known, c)
 	default:
 		return false
 	}
@@ -134,12 +143,18 @@ func (m *mutant) parseCatch(words []string) bool {
 // seed reports whether the world is made from a seed.
 func (c *catch) seed() bool { return seedLike.MatchString(c.world) }
 
+// isRange reports whether the world is a range of seeds.
+func (c *catch) isRange() bool { return c.last > c.first }
+
 var seedLike = regexp.MustCompile(`^(loaded-)?\d+$`)
 
 // arguments returns the arguments with which the tests of internal/sim run the world.
 func (c *catch) arguments() []string {
 	if seed, ok := strings.CutPrefix(c.world, "loaded-"); ok {
 		return []string{"-test.run", "^TestLoadedWorlds$", "-seed", seed, "-seeds", "1"}
+	}
+	if c.isRange() {
+		return randomWorlds(strconv.Itoa(c.first), strconv.Itoa(c.last-c.first+1))
 	}
 	if c.seed() {
 		return randomWorlds(c.world, "1")

@@ -38,6 +38,7 @@ func TestMutants(t *testing.T) {
 		}
 		t.Run(m.name, func(t *testing.T) {
 			t.Parallel()
+			m.wantCaughtInRanges(t, programs)
 			if m.caughtByTest(t, programs) || m.caughtByKnown(t, programs) {
 				return
 			}
@@ -118,6 +119,24 @@ func (m *mutant) caughtByTest(t *testing.T, programs *testPrograms) (caught bool
 		t.Errorf("%s of %s does not fail:\n%s", c.test, c.pkg, out)
 	}
 	return caught
+}
+
+// wantCaughtInRanges checks that random worlds find the mutant in each of its ranges of seeds, whatever else catches it.
+// That shows that the generator still reaches the fault.
+func (m *mutant) wantCaughtInRanges(t *testing.T, programs *testPrograms) {
+	for _, k := range m.known {
+		if !k.isRange() {
+			continue
+		}
+		switch c := m.runWorlds(t, programs, k.arguments()...); {
+		case c == nil:
+			t.Errorf("none of the worlds %s fails", k.world)
+		case !k.allows(c.class):
+			t.Errorf("%s fails as %s, not as %s: %s", c.world, c.class, strings.Join(k.classes, " or "), c.text)
+		default:
+			t.Logf("caught %s as %s", c.world, c.class)
+		}
+	}
 }
 
 // caughtByKnown reports whether a world that is known to fail with the mutant does.

@@ -72,7 +72,7 @@ var promises = map[string][2][]string{
 	},
 	"atomicity": {
 		{"order/recovery.go", "order/end.go"},
-		{"hold-without-the-union", "datagrams-outside-union-kept", "09-frozen-answers"},
+		{"hold-without-the-union", "datagrams-outside-union-kept", "last-fifo-messages-lack-memory", "09-frozen-answers"},
 	},
 	"fifo": {
 		{"order/deliver.go"},
