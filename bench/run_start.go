@@ -72,11 +72,11 @@ func (b *bench) startAll(ctx context.Context, c *cluster, assignments []worker.A
 					return err
 				}
 			}
-			command, input, times, err := b.command(c.scenario, &a, assignments, where)
-			if err != nil {
-				return err
-			}
-			for range times {
+			for range c.scenario.processes(&a) {
+				command, input, err := b.command(c.scenario, &a, assignments, where)
+				if err != nil {
+					return err
+				}
 				name := where.name(a.Host)
 				if isDaemon {
 					name += ", daemon"
@@ -124,10 +124,18 @@ func (b *bench) worker(where *site) []string {
 	return command
 }
 
-// command returns the command of a worker, what it reads first, and how many of its kind
-// a host has. Clients in C (client.c) have their assignment in the command, and read what
-// messages are filled with.
-func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignment, where *site) (command []string, input []byte, times int, err error) {
+// processes returns the number of workers that have an assignment. Only clients in C are processes of their own.
+func (s *Scenario) processes(a *worker.Assignment) int {
+	library, _ := s.library()
+	if a.Daemon || a.IsStranger() || library == "" || library == consensus {
+		return 1
+	}
+	return s.clients()
+}
+
+// command returns the command of a worker, and what it reads first. Clients in C (client.c) have their assignment in
+// the command, and read what messages are filled with.
+func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignment, where *site) (command []string, input []byte, err error) {
 	library, _ := s.library()
 	isOwn := a.Daemon || a.IsStranger() || library == ""
 	if isOwn {
@@ -135,13 +143,13 @@ func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignme
 	} else {
 		program, err := where.file(a.Host, b.programs[library])
 		if err != nil {
-			return nil, nil, 0, err
+			return nil, nil, err
 		}
 		command = []string{program}
 	}
 	if isOwn || library == consensus {
 		input, err = json.Marshal(worker.Order{Assignment: a})
-		return command, input, 1, err
+		return command, input, err
 	}
 	more, ring := 1, ""
 	switch vias.of(s.Via) {
@@ -150,7 +158,9 @@ func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignme
 	case viaLibevsRing:
 		more, ring = 0, "1"
 	}
-	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, int(guarantees.of(s.Guarantee) - evs.Unordered), more} {
+	contents := worker.NewContents(s.Size, a.Plan.Filler, a.Plan.Compress)
+	guarantee := int(a.Plan.Guarantee - evs.Unordered)
+	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, guarantee, more, contents.Period()} {
 		command = append(command, strconv.Itoa(n))
 	}
 	if library == cclient.EVS {
@@ -158,7 +168,7 @@ func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignme
 	} else {
 		command, err = s.engine().withDaemon(b, where, a, corosyncConf(s, all), command)
 	}
-	return command, worker.NewPayload(s.Size, fillers.of(s.Data)), s.clients(), err
+	return command, contents.Bytes, err
 }
 
 // assign gives each host of a run its addresses. Strangers come last.

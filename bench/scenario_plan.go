@@ -48,6 +48,9 @@ func (s *Scenario) compileSite() worker.Site {
 			ReceiveBatch: s.Batch, ReceiveBufferBytes: s.Buffer, Wait: waits.of(s.Wait), BusyPoll: s.BusyPoll,
 		},
 	}
+	if !s.compresses() {
+		site.Compress = evs.CompressNone
+	}
 	if !checks.of(s.Check) {
 		site.Protocol.Checksum = evs.SwitchOff
 	}

@@ -2,13 +2,14 @@
  * Load client of a bench for a library in C. cpg.c or evs.c binds it to the
  * library that is measured.
  *
- *	client HOST HOSTS SENDERS CLIENTS SIZE GUARANTEE MORE
+ *	client HOST HOSTS SENDERS CLIENTS SIZE GUARANTEE MORE PERIOD
  *
  * HOST is the number of the client's host, from 1. The first SENDERS of the HOSTS
  * send, by CLIENTS programs each. GUARANTEE is a number as in wire.Guarantee.
  * MORE is 1 if the library is told which messages others follow at once.
  *
- * Standard input begins with SIZE bytes that messages are filled with. After
+ * Standard input begins with SIZE + PERIOD bytes that messages are filled with.
+ * If PERIOD is 0, all messages have the same filler (worker/contents.go). After
  * them the client speaks the lines of JSON that all workers of a run speak
  * (worker.go). It reads the schedule exactly as Go writes it.
  *
@@ -33,7 +34,8 @@ int host, guarantee, more_known;
 size_t size;
 
 static int hosts, senders, clients;
-static uint8_t *payload;
+static uint8_t *payload, *contents;
+static size_t period;
 
 static int64_t start_at, warm_at, end_at, first_at, grace, clock_offset;
 static double gap;
@@ -161,6 +163,8 @@ static int64_t slot_of(uint64_t n)
 
 static void label(int64_t slot)
 {
+	if (period > 0)
+		memcpy(payload, contents + sequence * size % period, size);
 	put(payload, size, sequence);
 	if (size >= 16)
 		put(payload + 8, 8, (uint64_t)slot);
@@ -337,22 +341,25 @@ static void work(void)
 static void read_filler(void)
 {
 	payload = malloc(size + 1);
-	if (payload == NULL)
+	contents = malloc(size + period + 1);
+	if (payload == NULL || contents == NULL)
 		fail("no memory");
-	for (size_t have = 0; have < size;) {
-		ssize_t n = read(0, payload + have, size - have);
+	for (size_t have = 0; have < size + period;) {
+		ssize_t n = read(0, contents + have, size + period - have);
 		if (n <= 0)
 			_exit(0);
 		have += (size_t)n;
 	}
+	memcpy(payload, contents, size);
 }
 
 int main(int argc, char **argv)
 {
-	if (argc != 8)
-		fail("seven arguments, not %d", argc - 1);
+	if (argc != 9)
+		fail("eight arguments, not %d", argc - 1);
 	host = atoi(argv[1]), hosts = atoi(argv[2]), senders = atoi(argv[3]), clients = atoi(argv[4]);
 	size = strtoul(argv[5], NULL, 10), guarantee = atoi(argv[6]), more_known = atoi(argv[7]);
+	period = strtoul(argv[8], NULL, 10);
 	if (hosts < 1 || senders < 1 || senders > hosts || clients < 1)
 		fail("%d senders of %d hosts, %d clients each", senders, hosts, clients);
 	read_filler();

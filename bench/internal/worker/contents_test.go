@@ -1,0 +1,73 @@
+package worker
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/klauspost/compress/s2"
+
+	"stampede/evs"
+	"stampede/internal/testkit/testenv"
+)
+
+// recorder is a service that keeps its commands.
+type recorder struct {
+	Service
+	commands []byte
+}
+
+func (r *recorder) Do(_ context.Context, _ int, command []byte) error {
+	r.commands = append(r.commands, command...)
+	return nil
+}
+
+// sentTogether returns the bytes that two clients of a host send in one way, about 400 kB each.
+func sentTogether(t *testing.T, s Plan, way string) (all []byte) {
+	s.ZeroCopy = way == "zero copy"
+	a := &Assignment{Plan: s, Host: 1}
+	for range 2 {
+		l := NewLoad(nil, a)
+		service := &recorder{}
+		c := newCallers(service, a, nil)
+		command := c.command(0, 0)
+		for ; l.sequence < uint64(400_000/s.Size); l.sequence++ {
+			if way == "commands" {
+				testenv.Must(t, c.write(t.Context(), 0, command, 0))
+			} else {
+				all = append(all, slices.Concat(l.nextMessage(0)...)...)
+			}
+		}
+		all = append(all, service.commands...)
+	}
+	return all
+}
+
+func TestCompressionFindsNoRepeatedMessages(t *testing.T) {
+	for _, way := range []string{"copy", "zero copy", "commands"} {
+		for filler, leastPercent := range map[Filler]int{Noise: 90, Letters: 50, Prose: 20} {
+			for _, size := range []int{200, 1 << 16} {
+				s := flood()
+				s.Size = size
+				s.Filler = filler
+				s.Compress = evs.CompressS2
+				sent := sentTogether(t, s, way)
+				if percent := 100 * len(s2.EncodeBetter(nil, sent)) / len(sent); percent < leastPercent {
+					t.Errorf("%s, filler %d, %d B: the messages shrink to %d %%", way, filler, size, percent)
+				}
+			}
+		}
+	}
+}
+
+func TestConsecutiveMessagesOfAnySizeDiffer(t *testing.T) {
+	for _, size := range []int{64, 1 << 19, 1 << 20, 2 << 20} {
+		c := NewContents(size, Noise, evs.CompressZstd)
+		for _, n := range []uint64{0, 1, 1 << 40} {
+			if bytes.Equal(c.of(n), c.of(n+1)) || bytes.Equal(c.of(n), c.of(n+2)) {
+				t.Errorf("%d B: message %d is repeated", size, n)
+			}
+		}
+	}
+}
