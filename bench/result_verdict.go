@@ -30,13 +30,6 @@ func (r *Result) verdict() runVerdict {
 	return runFailed
 }
 
-// deliveries has the arguments with which worker.Judge has checked a run.
-type deliveries struct {
-	digests []worker.Digest
-	hosts   []int    // host of each digest, from 1
-	sent    []uint64 // number of messages of each sender
-}
-
 // addPartition records that the network has split during a run that was not right. The run has then only failed,
 // unless its deliveries have a fault that the partition does not explain.
 func (r *Result) addPartition(p *fabric.Partition) {
@@ -51,30 +44,35 @@ func (r *Result) addPartition(p *fabric.Partition) {
 	r.OrderFault = ""
 }
 
-// wrongWithin reports whether hosts that still reach each other have wrong deliveries. group has their indexes, from 0.
-// They must have all messages of each other, and the same messages of the other hosts.
-func (r *Result) wrongWithin(group []int) bool {
+// wrongWithin reports whether hosts that still reach each other have wrong deliveries. side has their indexes, from 0.
+func (r *Result) wrongWithin(side []int) bool {
+	return slices.ContainsFunc(r.incomplete, func(d deliveries) bool { return r.groupIsWrongWithin(&d, side) })
+}
+
+// groupIsWrongWithin is wrongWithin for one group. The hosts must have all messages of each other, and the same messages
+// of the other hosts.
+func (r *Result) groupIsWrongWithin(all *deliveries, side []int) bool {
 	var digests []worker.Digest
 	var hosts []int
-	for i, host := range r.incomplete.hosts {
-		if slices.Contains(group, host-1) {
-			digests = append(digests, r.incomplete.digests[i])
+	for i, host := range all.hosts {
+		if slices.Contains(side, host-1) {
+			digests = append(digests, all.digests[i])
 			hosts = append(hosts, host)
 		}
 	}
-	if digests == nil { // The group has only a killed host, or a gateway.
+	if digests == nil { // This side has only a killed host, or a gateway.
 		return false
 	}
 	if r.engine().service && 2*len(hosts) <= r.Hosts { // Replicas without a majority may stop at different commands.
 		return slices.ContainsFunc(digests, func(d worker.Digest) bool { return d.Damaged > 0 })
 	}
-	expected := slices.Clone(r.incomplete.sent)
+	expected := slices.Clone(all.sent)
 	for sender, seen := range digests[0].Senders {
 		origin := sender
 		if r.asked.hasGateway() { // It submits all commands, from the machine after those of the replicas.
 			origin = r.Hosts
 		}
-		if !slices.Contains(group, origin) {
+		if !slices.Contains(side, origin) {
 			expected[sender] = seen.Distinct
 		}
 	}

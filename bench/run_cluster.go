@@ -325,6 +325,9 @@ func (c *cluster) collect(ctx context.Context) ([][]*worker.Outcome, error) {
 			if n := len(client.Order.Senders); n != c.scenario.Senders && !hidesOrder {
 				return nil, fmt.Errorf("%s: an outcome of %d senders, not %d", w.Name(), n, c.scenario.Senders)
 			}
+			if client.Group < 0 || client.Group >= c.scenario.groups() {
+				return nil, fmt.Errorf("%s: an outcome of group %d, but the run has %d", w.Name(), client.Group+1, c.scenario.groups())
+			}
 		}
 		hosts[w.host-1] = append(hosts[w.host-1], w.outcome)
 	}

@@ -2,7 +2,9 @@ package bench
 
 import (
 	"context"
+	"fmt"
 	"io"
+	"iter"
 	"sync"
 	"time"
 
@@ -38,6 +40,7 @@ type fake struct {
 	hub    *hub
 	host   int
 	number uint64
+	groups []*fake // the host's handle for each group; the first is this one
 	queue  []evs.Event
 	closed bool
 	ready  chan struct{} // capacity 1: there is something
@@ -52,8 +55,13 @@ func (h *hub) open(ctx context.Context, a *worker.Assignment) (*worker.System, e
 		h.joined, h.full, h.n = map[int]*fake{}, make(chan struct{}), 0
 	}
 	full := h.full
-	f := &fake{hub: h, host: a.Host, ready: make(chan struct{}, 1)}
-	f.queue = append(f.queue, evs.Event{Kind: evs.Regular, Config: &evs.ConfigChange{Kind: evs.Regular}})
+	handles := make([]*fake, a.Plan.Groups)
+	for i := range handles {
+		regular := evs.Event{Kind: evs.Regular, Config: &evs.ConfigChange{Kind: evs.Regular}}
+		handles[i] = &fake{hub: h, host: a.Host, queue: []evs.Event{regular}, ready: make(chan struct{}, 1)}
+	}
+	f := handles[0]
+	f.groups = handles
 	h.joined[a.Host] = f
 	if len(h.joined) == h.hosts {
 		close(h.full)
@@ -61,19 +69,23 @@ func (h *hub) open(ctx context.Context, a *worker.Assignment) (*worker.System, e
 	h.mu.Unlock()
 	select {
 	case <-full:
-		return &worker.System{Clients: []worker.Runner{worker.NewLoad(f, a)}, State: f.state, Close: f.Close}, nil
+		return &worker.System{Clients: worker.NewLoads(handles, a), State: f.state, Close: f.Close}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
 func (f *fake) McastJoined(ctx context.Context, g evs.Guarantee, iov ...[]byte) error {
+	return f.McastGroups(ctx, g, nil, iov...)
+}
+
+func (f *fake) McastGroups(ctx context.Context, g evs.Guarantee, to []evs.Group, iov ...[]byte) error {
 	stop := context.AfterFunc(ctx, f.hub.room.Broadcast)
 	defer stop()
 	f.hub.mu.Lock()
 	defer f.hub.mu.Unlock()
 	for {
-		err := f.mcast(g, iov)
+		err := f.mcast(g, to, iov)
 		if err == nil || ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -82,16 +94,30 @@ func (f *fake) McastJoined(ctx context.Context, g evs.Guarantee, iov ...[]byte) 
 }
 
 func (f *fake) TryMcastJoined(g evs.Guarantee, iov ...[]byte) error {
+	return f.TryMcastGroups(g, nil, iov...)
+}
+
+func (f *fake) TryMcastGroups(g evs.Guarantee, to []evs.Group, iov ...[]byte) error {
 	f.hub.mu.Lock()
 	defer f.hub.mu.Unlock()
-	return f.mcast(g, iov)
+	return f.mcast(g, to, iov)
+}
+
+// groupIndex returns the index of the group to which a message is sent. It is 0 for the joined group.
+func groupIndex(to []evs.Group) int {
+	number := 1
+	if to != nil {
+		fmt.Sscanf(to[0].String(), "bench-%d", &number)
+	}
+	return number - 1
 }
 
 // mcast orders a message. The hub is locked.
-func (f *fake) mcast(g evs.Guarantee, iov [][]byte) error {
+func (f *fake) mcast(g evs.Guarantee, to []evs.Group, iov [][]byte) error {
 	h := f.hub
+	group := groupIndex(to)
 	for _, other := range h.joined {
-		if len(other.queue) >= fakeQueue && !other.closed {
+		if len(other.groups[group].queue) >= fakeQueue && !other.closed {
 			return evs.ErrQueueFull
 		}
 	}
@@ -106,9 +132,10 @@ func (f *fake) mcast(g evs.Guarantee, iov [][]byte) error {
 		if h.wrong != nil {
 			events = h.wrong(host, h.n, e)
 		}
-		other.queue = append(other.queue, events...)
+		handle := other.groups[group]
+		handle.queue = append(handle.queue, events...)
 		select {
-		case other.ready <- struct{}{}:
+		case handle.ready <- struct{}{}:
 		default:
 		}
 	}
@@ -149,6 +176,18 @@ func (f *fake) Serve(ctx context.Context, each func([]evs.Event) error) error {
 		}
 		if err := each(buf[:n]); err != nil {
 			return err
+		}
+	}
+}
+
+func (f *fake) Events(ctx context.Context) iter.Seq2[evs.Event, error] {
+	return func(yield func(evs.Event, error) bool) {
+		buf := make([]evs.Event, 1)
+		for {
+			_, err := f.Receive(ctx, buf)
+			if !yield(buf[0], err) || err != nil {
+				return
+			}
 		}
 	}
 }

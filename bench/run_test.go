@@ -40,6 +40,7 @@ func TestRunCountsAndAgrees(t *testing.T) {
 	for _, c := range []func(*Scenario){
 		func(s *Scenario) {},
 		func(s *Scenario) { s.Via = "receive" },
+		func(s *Scenario) { s.Via = "events" },
 		func(s *Scenario) { s.Rate = 500 },
 		func(s *Scenario) { s.Rate, s.Via = 500, "serve" },
 		func(s *Scenario) { s.Via = "poll" },
@@ -83,7 +84,7 @@ func wantPlausible(t *testing.T, s *Scenario, r *Result) {
 		sent += h.Sent
 	}
 	for _, h := range r.PerHost {
-		if want := sent - uint64(s.Senders); h.Delivered != want || want == 0 { // but for the markers
+		if want := sent - uint64(s.Senders*s.groups()); h.Delivered != want || want == 0 { // but for the markers
 			t.Errorf("host %d delivered %d of %d", h.Host, h.Delivered, want)
 		}
 		if h.DeliveredPerS < r.DeliveredPerS {

@@ -16,7 +16,7 @@ func (s *Scenario) compile() worker.Plan {
 func (s *Scenario) compileWorkload() worker.Workload {
 	w := worker.Workload{
 		Subject: s.engine().subject, Engine: s.Engine,
-		Senders: s.Senders, Clients: s.clients(), Size: s.Size, Rate: s.Rate,
+		Senders: s.Senders, Clients: s.clients(), Groups: s.groups(), Size: s.Size, Rate: s.Rate,
 		Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
 		InParts: s.InParts, ZeroCopy: s.ZeroCopy, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
 		Stream: s.Stream, Gateway: s.hasGateway(), InFlight: s.InFlight, Queries: s.Queries, StateMB: s.Join + s.State,
@@ -25,6 +25,8 @@ func (s *Scenario) compileWorkload() worker.Workload {
 	switch s.via() {
 	case viaServe:
 		w.Delivery = worker.ByServe
+	case viaEvents:
+		w.Delivery = worker.ByEvents
 	case viaPoll, viaDaemonPoll:
 		w.Delivery = worker.ByPoll
 	}

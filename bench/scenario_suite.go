@@ -529,6 +529,9 @@ func (s Scenario) normal() Scenario {
 	if s.Links == 1 {
 		s.Links = 0
 	}
+	if s.Groups == 1 {
+		s.Groups = 0
+	}
 	if e := s.engine(); e.normalize != nil {
 		e.normalize(&s)
 	}

@@ -27,7 +27,7 @@ func (l *Load) answer() error {
 	}
 	l.unanswered = l.unanswered[:0]
 	if l.check.ledgers[asker-1].whole {
-		return l.tryMarker()
+		return l.tryMarkers()
 	}
 	return nil
 }

@@ -21,6 +21,7 @@ type Workload struct {
 
 	Senders   int // hosts that send, starting with host 1
 	Clients   int // programs or callers on each host, at least 1
+	Groups    int // groups that each sender addresses in turn; 0 means 1
 	Size      int // bytes of a message
 	Filler    Filler
 	Guarantee evs.Guarantee
@@ -63,6 +64,7 @@ const (
 	ByReceive Delivery = iota
 	ByServe
 	ByPoll
+	ByEvents
 )
 
 // Follower is the behaviour of a client that follows the output of a service.

@@ -36,7 +36,7 @@ func Open(ctx context.Context, a *Assignment) (*System, error) {
 	return nil, fmt.Errorf("bench: this program has no worker for the engine %q", a.Plan.Engine)
 }
 
-// openStampede opens a processor with one client, or a daemon, or the clients of a daemon.
+// openStampede opens a processor with a client for each group, or a daemon, or the clients of a daemon.
 func openStampede(ctx context.Context, a *Assignment) (*System, error) {
 	switch {
 	case a.Daemon:
@@ -48,24 +48,21 @@ func openStampede(ctx context.Context, a *Assignment) (*System, error) {
 	if err != nil {
 		return nil, err
 	}
-	h, err := p.Handle(evs.HandleOptions{InParts: a.Plan.InParts})
-	if err == nil {
-		err = h.Join(ctx, benchGroups...)
-	}
+	handles, err := joinGroups(ctx, &a.Plan.Workload, func() (*evs.Handle, error) {
+		return p.Handle(evs.HandleOptions{InParts: a.Plan.InParts})
+	})
 	if err == nil {
 		err = p.Start(ctx)
 	}
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	x := &System{Clients: []Runner{NewLoad(h, a)}, probe: p.probe, State: p.state, stages: p.stages, sequencer: p.sequencer, Close: p.Close}
+	x := &System{Clients: NewLoads(handles, a), probe: p.probe, State: p.state, stages: p.stages, sequencer: p.sequencer, Close: p.Close}
 	if a.NewKey != "" {
 		x.disturb = func(ctx context.Context) error { return p.changeKey(ctx, a) }
 	}
 	return x, nil
 }
-
-var benchGroups = []evs.Group{evs.GroupNamed("bench")}
 
 type processor struct {
 	*evs.Processor
@@ -216,7 +213,7 @@ func openDaemon(ctx context.Context, a *Assignment) (*System, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	s := daemon.NewServer(p.Processor, daemon.ServerOptions{})
+	s := daemon.NewServer(p.Processor, daemon.ServerOptions{Policy: daemon.Policy{MaxUserClients: daemon.DefaultMaxClients}})
 	go s.Serve(socket)
 	return &System{probe: p.probe, State: p.state, stages: p.stages,
 		Close: func() error { s.Close(); return p.Close() }}, nil
@@ -234,15 +231,14 @@ func openClients(ctx context.Context, a *Assignment) (*System, error) {
 		return nil
 	}
 	for n := range a.Plan.Clients {
-		h, err := evs.Dial(ctx, a.Socket, evs.HandleOptions{WhenFull: evs.OverflowBlock, Name: fmt.Sprintf("bench %d", n+1)})
+		opened, err := joinGroups(ctx, &a.Plan.Workload, func() (*evs.Handle, error) {
+			return evs.Dial(ctx, a.Socket, evs.HandleOptions{WhenFull: evs.OverflowBlock, Name: fmt.Sprintf("bench %d", n+1)})
+		})
+		handles = append(handles, opened...)
 		if err != nil {
 			return nil, errors.Join(err, x.Close())
 		}
-		handles = append(handles, h)
-		if err := h.Join(ctx, benchGroups...); err != nil {
-			return nil, errors.Join(err, x.Close())
-		}
-		x.Clients = append(x.Clients, NewLoad(h, a))
+		x.Clients = append(x.Clients, NewLoads(opened, a)...)
 	}
 	return x, nil
 }

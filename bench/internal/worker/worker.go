@@ -101,7 +101,8 @@ type Outcome struct {
 
 // Client is the result of one client.
 type Client struct {
-	Sent      uint64        // number of messages that the client sent, including any end marker; for a service, of commands without the final one
+	Group     int           `json:",omitempty"` // the group whose messages the client receives, from 0
+	Sent      uint64        // number of messages that the client, or the sender of its host, sent to that group, including any end marker; for a service, of commands without the final one
 	Delivered uint64        // number of messages delivered to the client in the whole run, without end markers; for a service, of answers
 	Changes   uint64        // number of configuration changes that the client saw; a service counts them only if a host is killed
 	Gap       int64         // longest pause between two deliveries in ns; measured only with a disturbance, such as a crash, or an outside client
