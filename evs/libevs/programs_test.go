@@ -88,6 +88,13 @@ func TestDynamic(t *testing.T) {
 	}, plain, clang)
 }
 
+func TestValgrindFindsNoErrors(t *testing.T) {
+	testenv.NotShort(t)
+	testenv.NeedCommand(t, "valgrind")
+	t.Parallel()
+	run(t, serve(t, daemon.Policy{}), "valgrind", "-q", "--error-exitcode=1", plain.program(t, "test/valgrind.c"))
+}
+
 func TestPlusPlus(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()

@@ -5,9 +5,10 @@
  * twice must be left twice. So the counts are kept here, and the daemon is told only of the
  * first join and the last leave.
  *
- * If the daemon does not answer in time, it may have executed the request or not. The
- * group is marked as uncertain, and the request is repeated before the next one. That
- * does no harm, since the daemon does not count.
+ * If the daemon does not answer in time, the call fails, but the daemon may still execute
+ * the request. So the opposite request follows it at once, ahead of any later message.
+ * Nobody waits for that answer. The group is marked as uncertain, and the opposite request
+ * is repeated before the next one. That does no harm, since the daemon does not count.
  *
  * The functions run under the requester's lock.
  */
@@ -63,17 +64,17 @@ static void remove_left(struct handle *h)
 	h->joined_cnt = n;
 }
 
-/* certain_cnt returns the number of groups that the daemon has certainly joined. */
-static size_t certain_cnt(const struct handle *h)
+/* sendable_cnt returns the number of groups that the program has joined. */
+static size_t sendable_cnt(const struct handle *h)
 {
 	size_t n = 0;
 	for (size_t i = 0; i < h->joined_cnt; i++)
-		n += h->joined[i].times > 0 && !h->joined[i].uncertain;
+		n += h->joined[i].times > 0;
 	return n;
 }
 
-/* set_sendable lets evs_mcast_joined send to all groups that are certainly joined. */
-static void set_sendable(struct handle *h) { sender_set_joined(&h->client.sender, certain_cnt(h)); }
+/* set_sendable lets evs_mcast_joined send to all groups that the program has joined. */
+static void set_sendable(struct handle *h) { sender_set_joined(&h->client.sender, sendable_cnt(h)); }
 
 /*
  * tell_daemon sends a join or leave: CS_ERR_TIMEOUT if the daemon does not answer.
@@ -86,7 +87,7 @@ static cs_error_t tell_daemon(struct handle *h, unsigned op, const struct evs_gr
 {
 	if (cnt == 0)
 		return connection_check(&h->client.conn);
-	struct sending s = {.request = {.op = op, .groups = groups, .group_cnt = cnt}, .joined_after = certain_cnt(h)};
+	struct sending s = {.request = {.op = op, .groups = groups, .group_cnt = cnt}, .joined_after = sendable_cnt(h)};
 	struct answer a;
 	cs_error_t err = requester_call(&h->client.requester, &s, h->client.conn.timeout_ms, &a);
 	if (err == CS_ERR_TIMEOUT)
@@ -94,7 +95,19 @@ static cs_error_t tell_daemon(struct handle *h, unsigned op, const struct evs_gr
 	return err;
 }
 
-/* repeat_uncertain repeats the requests that the daemon did not answer. */
+/* take_back sends op, the opposite of a request that has timed out. The counts must be those before that request. */
+static cs_error_t take_back(struct handle *h, unsigned op, const struct evs_group *groups, size_t cnt)
+{
+	for (size_t i = 0; i < cnt; i++)
+		add_group(h, &groups[i])->uncertain = true;
+	struct request r = {.op = op, .groups = groups, .group_cnt = cnt};
+	if (sender_enqueue(&h->client.sender, &r) != CS_OK)
+		return connection_fail(&h->client.conn, "the daemon did not answer, and there is no memory to take the request back");
+	set_sendable(h);
+	return CS_ERR_TIMEOUT;
+}
+
+/* repeat_uncertain repeats the requests of take_back, and waits for their answers. */
 static cs_error_t repeat_uncertain(struct handle *h)
 {
 	cs_error_t err = CS_OK;
@@ -141,8 +154,8 @@ static cs_error_t join(struct handle *h, const struct evs_group *groups, size_t 
 		h->joined = joined;
 	}
 	err = tell_daemon(h, IPC_OP_JOIN, out, n);
-	for (size_t i = 0; i < n && err == CS_ERR_TIMEOUT; i++)
-		add_group(h, &out[i])->uncertain = true;
+	if (err == CS_ERR_TIMEOUT)
+		return take_back(h, IPC_OP_LEAVE, out, n);
 	for (size_t i = 0; i < cnt && err == CS_OK; i++)
 		add_group(h, &groups[i])->times++;
 	if (err == CS_OK)
@@ -181,8 +194,8 @@ static cs_error_t leave(struct handle *h, const struct evs_group *groups, size_t
 	err = tell_daemon(h, IPC_OP_LEAVE, out, out_cnt);
 	for (size_t i = 0; i < done && err != CS_OK; i++)
 		add_group(h, &groups[i])->times++;
-	for (size_t i = 0; i < out_cnt && err == CS_ERR_TIMEOUT; i++)
-		add_group(h, &out[i])->uncertain = true;
+	if (err == CS_ERR_TIMEOUT)
+		err = take_back(h, IPC_OP_JOIN, out, out_cnt);
 	remove_left(h);
 	free(out);
 	return err == CS_OK && done < cnt ? CS_ERR_NOT_EXIST : err;

@@ -1,7 +1,9 @@
 /* Threads, signals, fork, cancellation. */
+#define _GNU_SOURCE /* for fopencookie */
 #include "check.h"
 
 #include <signal.h>
+#include <stdbool.h>
 #include <sys/time.h>
 #include <sys/wait.h>
 
@@ -205,6 +207,72 @@ __attribute__((unused)) static void cancelled(void)
 		OK(evs_dispatch(s.h, CS_DISPATCH_ALL));
 		OK(evs_finalize(s.h));
 	}
+}
+
+/* The first callback cancels its own thread, which takes effect at the next cancellation point. */
+static void cancelling(hdb_handle_t h, unsigned int node, const void *msg, size_t len)
+{
+	on_message(h, node, msg, len);
+	if (seen_of(h)->messages == 1)
+		IS(pthread_cancel(pthread_self()), 0);
+}
+
+enum { BACKLOG = 10 };
+
+struct backlog {
+	evs_handle_t h;
+	struct seen seen;
+	cs_dispatch_flags_t mode; /* 0 stands for evs_x_dispatch_timed */
+	unsigned timeout_ms;
+};
+
+static void *dispatch_backlog(void *p)
+{
+	struct backlog *b = (struct backlog *)p;
+	while (b->seen.messages < BACKLOG) {
+		cs_error_t e = b->mode != 0 ? evs_dispatch(b->h, b->mode) : evs_x_dispatch_timed(b->h, b->timeout_ms);
+		CHECK(e == CS_OK || e == CS_ERR_TRY_AGAIN || e == CS_ERR_TIMEOUT);
+	}
+	return NULL;
+}
+
+/* Returns how many messages of a backlog are dispatched by a thread that is cancelled at the first. */
+static unsigned dispatched_despite_cancellation(cs_dispatch_flags_t mode, unsigned timeout_ms)
+{
+	struct backlog b = {.mode = mode, .timeout_ms = timeout_ms};
+	evs_callbacks_t c = {cancelling, NULL};
+	struct evs_group g = group("a");
+	struct seen seen;
+	pthread_t t;
+	OK(evs_initialize(&b.h, &c));
+	OK(evs_context_set(b.h, &b.seen));
+	OK(evs_join(b.h, &g, 1));
+	evs_handle_t witness = joined_to(&seen, "a");
+	for (int i = 0; i < BACKLOG; i++)
+		send_joined(witness, "x", 1);
+	until(witness, &seen, BACKLOG);
+	IS(pthread_create(&t, NULL, dispatch_backlog, &b), 0);
+	pthread_join(t, NULL);
+	unsigned dispatched = b.seen.messages;
+	until(b.h, &b.seen, BACKLOG); /* none is lost */
+	OK(evs_finalize(witness));
+	OK(evs_finalize(b.h));
+	return dispatched;
+}
+
+__attribute__((unused)) static void busy_dispatch_is_cancelled(void)
+{
+	IS(dispatched_despite_cancellation(CS_DISPATCH_BLOCKING, 0), 1);
+	IS(dispatched_despite_cancellation(CS_DISPATCH_ONE, 0), 1);
+	IS(dispatched_despite_cancellation((cs_dispatch_flags_t)0, 60000), 1);
+}
+
+/* Programs make these calls while they hold a mutex. */
+static void nonblocking_dispatch_is_not_cancelled(void)
+{
+	IS(dispatched_despite_cancellation(CS_DISPATCH_ALL, 0), BACKLOG);
+	IS(dispatched_despite_cancellation(CS_DISPATCH_ONE_NONBLOCKING, 0), BACKLOG);
+	IS(dispatched_despite_cancellation((cs_dispatch_flags_t)0, 0), BACKLOG);
 }
 
 /* Signals */
@@ -453,6 +521,46 @@ static void exit_sends(void)
 	OK(evs_finalize(h));
 }
 
+/* exit flushes the streams after all destructors. So the stream's function sees what other threads see last. */
+static ssize_t use_handle_at_the_end(void *handle, const char *data, size_t len)
+{
+	evs_handle_t h = *(evs_handle_t *)handle;
+	struct pollfd p = {-1, 0, 0};
+	(void)data, (void)len;
+	bool usable = evs_fd_get(h, &p.fd) == CS_OK && poll(&p, 1, 0) == 0 && evs_dispatch(h, CS_DISPATCH_ALL) == CS_OK;
+	_exit(usable ? 0 : 1);
+}
+
+static void exit_leaves_handles_usable(void)
+{
+	static struct seen s;
+	static evs_handle_t h;
+	h = joined_to(&s, "a");
+	FILE *stream = fopencookie(&h, "w", (cookie_io_functions_t){.write = use_handle_at_the_end});
+	CHECK(stream != NULL && fputc('x', stream) == 'x');
+	exit(1); /* the stream's function has the last word */
+}
+
+/* A program closes the library's descriptors behind its back, as a daemonizing child does, and reuses their numbers. */
+static void exit_closes_no_descriptors(void)
+{
+	int result[2];
+	char c;
+	IS(pipe(result), 0);
+	pid_t child = fork();
+	CHECK(child >= 0);
+	if (child == 0) {
+		static struct seen s;
+		int fd = descriptor(opened(&s));
+		IS(dup2(result[1], fd), fd);
+		IS(fputc('x', fdopen(fd, "w")), 'x');
+		exit(0);
+	}
+	close(result[1]);
+	wait_for(child);
+	IS(read(result[0], &c, 1), 1);
+}
+
 int main(int argc, char **argv)
 {
 	if (argc > 1 && strcmp(argv[1], "fork_does_not_hold") == 0)
@@ -461,8 +569,10 @@ int main(int argc, char **argv)
 		{"many_threads", many_threads}, {"leave_while_sending", leave_while_sending}, {"finalize_elsewhere", finalize_elsewhere},
 		{"finalize_wakes_poller", finalize_wakes_poller}, {"finalize_once", finalize_once},
 #ifndef __SANITIZE_ADDRESS__ /* it does not support the unwinding of a cancelled thread */
-		{"cancelled", cancelled},
+		{"cancelled", cancelled}, {"busy_dispatch_is_cancelled", busy_dispatch_is_cancelled},
 #endif
+		{"nonblocking_dispatch_is_not_cancelled", nonblocking_dispatch_is_not_cancelled},
+		{"exit_leaves_handles_usable", exit_leaves_handles_usable}, {"exit_closes_no_descriptors", exit_closes_no_descriptors},
 		{"signals", signals}, {"forks", forks}, {"fork_inside", fork_inside}, {"exit_sends", exit_sends},
 #ifndef __SANITIZE_THREAD__ /* it reports exit and fork in a signal handler */
 		{"exit_in_a_handler", exit_in_a_handler}, {"fork_in_a_handler", fork_in_a_handler},
