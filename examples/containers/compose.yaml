@@ -22,6 +22,7 @@ x-daemon: &daemon
     interval: 2s
     start_period: 2m   # for the other containers and their names
   restart: on-failure
+  stop_grace_period: 15s   # a stop can take 12 s, and the default is 10 s
 
 x-settings: &settings
   STAMPEDE_EXPECT: "1,2,3"
