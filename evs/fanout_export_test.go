@@ -9,9 +9,12 @@ func (p *Processor) InLoop(f func()) {
 	p.turn.call(context.Background(), func(*loop) { f() })
 }
 
-// FanoutCounts returns the number of active handles, of indexed groups, and of steps in the last search.
-func (p *Processor) FanoutCounts() (active, groups, steps int) {
+// FanoutCounts returns the number of active handles, of indexed groups, and of steps in a search for a group.
+func (p *Processor) FanoutCounts(g Group) (active, groups, steps int) {
 	f := p.fanout
-	p.InLoop(func() { active, groups, steps = len(f.active), len(f.index.byGroup), f.index.steps })
+	p.InLoop(func() {
+		f.index.search([]Group{g}, f.list())
+		active, groups, steps = len(f.active), len(f.index.byGroup), f.index.takeSteps()
+	})
 	return active, groups, steps
 }

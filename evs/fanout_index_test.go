@@ -138,7 +138,7 @@ func TestPassesDoNotVisitIdleOrClosedHandles(t *testing.T) {
 		closed.Close()
 		p.send("second", g)
 		expect("second")
-		if active, groups, steps := p.FanoutCounts(); active != 0 || groups != 21 || steps != 1 {
+		if active, groups, steps := p.FanoutCounts(g); active != 0 || groups != 21 || steps != 1 {
 			t.Errorf("%d active handles, %d groups and %d steps for a message; want 0, 21 and 1", active, groups, steps)
 		}
 	})
