@@ -34,7 +34,8 @@ type message struct {
 // burst says what a program sends in one go.
 type burst struct {
 	rand       *rand.Rand
-	count      int
+	count      int   // it ends after so many messages
+	bytes      int   // or after so many bytes
 	sizes      []int // lengths of the messages, of which each is random up to that or exact
 	guarantees []evs.Guarantee
 	audiences  [][]evs.Group
@@ -43,24 +44,31 @@ type burst struct {
 	unnamed    bool // whether each message has a further group of its own, until the processor has no names for such sets left
 }
 
-// burstBytes limits a burst. All bursts together fill less than the eight histories at which any slow handle is closed.
-const burstBytes = 600_000
+// burstBytes limits a burst, for each host. All bursts together fill less than the eight histories at which any slow handle
+// is closed.
+const burstBytes = 500_000
 
-func drawBurst(r *rand.Rand) burst {
-	const longest = evs.MaxMessageLimit
+func drawBurst(r *rand.Rand, shared *evs.Config) burst {
+	longest := shared.Limits.MaxMessageBytes
 	all := []evs.Guarantee{evs.Unordered, evs.FIFO, evs.Agreed, evs.Safe}
-	usual := pick(r, all...)
+	mostly := func(g evs.Guarantee, n int) []evs.Guarantee {
+		return append(slices.Repeat([]evs.Guarantee{g}, n), all...)
+	}
 	b := burst{
 		rand:       fork(r),
 		count:      pick(r, 20, 150, 400),
-		sizes:      pick(r, []int{8}, []int{64, 200}, []int{3, 64, 3000}, []int{3000, 17_000}, []int{17_000}, []int{64, longest}, []int{longest}),
-		guarantees: pick(r, all, []evs.Guarantee{usual}, append(slices.Repeat([]evs.Guarantee{usual}, 30), all...)),
+		bytes:      burstBytes * shared.Expect.Count,
+		sizes:      pick(r, []int{3, 8}, []int{64, 200}, []int{3, 64, 3000}, []int{64, 3000, longest}, []int{17_000}, []int{17_000}, []int{longest}),
+		guarantees: pick(r, all, []evs.Guarantee{pick(r, all...)}, mostly(pick(r, all...), 30), mostly(evs.FIFO, 8)),
 		gap:        pick(r, 0, 0, ms/20, ms/4),
-		noise:      pick(r, 4, 64, 256),
-		unnamed:    oneIn(r, 12),
+		noise:      pick(r, 4, 4, 64, 256),
+		unnamed:    oneIn(r, 8),
 	}
 	for range pick(r, 1, 2, 8) {
 		b.audiences = append(b.audiences, drawGroups(r))
+	}
+	if oneIn(r, 3) { // The first audience gets nearly all messages.
+		b.audiences = append(slices.Repeat(b.audiences[:1], 100), b.audiences...)
 	}
 	return b
 }
@@ -93,12 +101,12 @@ func (g *program) mayEndWith(err error) bool {
 func (g *program) sendBurst(b burst) error {
 	r, to := b.rand, b.audiences[0]
 	runLength := pick(r, 1, 1, 30)
-	for i, bytes := 0, 0; i < b.count && bytes < burstBytes; i++ {
+	for i, bytes := 0, 0; i < b.count && bytes < b.bytes; i++ {
 		if oneIn(r, runLength) {
 			to = pick(r, b.audiences...)
 		}
 		size := min(pick(r, b.sizes...), g.h.MaxMessageBytes())
-		size = pick(r, size, r.IntN(size+1))
+		size = pick(r, size, size, r.IntN(size+1))
 		bytes += size
 		if err := g.sendOne(&b, to, size); err != nil {
 			return err

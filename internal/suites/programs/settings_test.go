@@ -36,7 +36,7 @@ func drawShared(r *rand.Rand, hosts int) evs.Config {
 		Secret:         pick(r, nil, nil, []byte("sixteen or more bytes")),
 		Compress:       pick(r, evs.CompressNone, evs.CompressNone, evs.CompressS2, evs.CompressS2, evs.CompressS2, evs.CompressZstd),
 		FailureTimeout: pick(r, 100*ms, 140*ms),
-		Limits:         evs.Limits{MaxMessageBytes: pick(r, 1<<10, 20_000, 20_000, 140_000, 140_000, 400_000)},
+		Limits:         evs.Limits{MaxMessageBytes: pick(r, 1<<10, 20_000, 20_000, 20_000, 140_000, 140_000)},
 		Protocol:       evs.Protocol{Checksum: pick(r, evs.SwitchAuto, evs.SwitchAuto, evs.SwitchOff)},
 		Logger:         slog.New(slog.DiscardHandler),
 	}
@@ -54,7 +54,7 @@ func drawShared(r *rand.Rand, hosts int) evs.Config {
 func drawConfig(r *rand.Rand, c evs.Config) evs.Config {
 	hosts, l := c.Expect.Count, &c.Limits
 	l.HistoryBytes = core.LeastHistory(hosts) * pick(r, 1, 1, 4)
-	l.ReassemblyBytes = core.LeastReassembly(hosts, l.MaxMessageBytes) * pick(r, 1, 1, 2)
+	l.ReassemblyBytes = core.LeastReassembly(hosts, l.MaxMessageBytes) * pick(r, 1, 1, 1, 2)
 	l.WindowBytes = pick(r, 0, 0, 100_000)
 	l.SendQueueBytes = pick(r, 0, 128<<10, 300_000)
 	c.Compress = pick(r, c.Compress, c.Compress, c.Compress, evs.CompressNone)
@@ -66,7 +66,7 @@ func drawConfig(r *rand.Rand, c evs.Config) evs.Config {
 
 func drawOptions(r *rand.Rand) evs.HandleOptions {
 	return evs.HandleOptions{
-		QueueBytes:   pick(r, 0, 0, 10_000, 300_000, 64<<20),
+		QueueBytes:   pick(r, 0, 10_000, 10_000, 300_000, 64<<20),
 		WhenFull:     pick(r, evs.OverflowDefault, evs.OverflowBlock, evs.OverflowDisconnect),
 		AllGroups:    oneIn(r, 6),
 		GroupChanges: oneIn(r, 3),
