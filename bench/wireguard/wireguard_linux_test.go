@@ -13,7 +13,7 @@ import (
 
 var wireguard = udpcost.Way{Name: "wireguard-go", Open: open}
 
-var all = []udpcost.Way{udpcost.Sock, udpcost.Conn, udpcost.Batches, udpcost.Trains, wireguard}
+var all = []udpcost.Way{udpcost.Sock, udpcost.SockUncoalesced, udpcost.Conn, udpcost.Batches, udpcost.Trains, wireguard}
 
 func TestMain(m *testing.M) {
 	udpcost.Serve(all...)
@@ -32,6 +32,9 @@ func BenchmarkAll(b *testing.B) {
 		b.Run(string(sizes), func(b *testing.B) { udpcost.Report(b, sizes, all...) })
 	}
 }
+
+// BenchmarkLatency measures the last column of that table.
+func BenchmarkLatency(b *testing.B) { udpcost.ReportLatency(b, all...) }
 
 // endpoint is a StdNetBind. It listens on all addresses: it has no setting for this.
 type endpoint struct {

@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"testing"
 
@@ -8,6 +10,10 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if assignment := os.Getenv(receiverVariable); assignment != "" {
+		fmt.Println(receiveTurns(context.Background(), assignment))
+		os.Exit(1)
+	}
 	testenv.RealPackage()
 	os.Exit(testenv.Run(m))
 }

@@ -12,7 +12,7 @@ import (
 	"stampede/sock"
 )
 
-var others = []Way{Trains, Batches, Conn}
+var others = []Way{SockUncoalesced, Trains, Batches, Conn}
 
 func TestMain(m *testing.M) {
 	Serve(slices.Concat(others, []Way{Sock}, slices.Collect(maps.Values(spoiled)))...)
@@ -41,6 +41,20 @@ func TestEveryWayDelivers(t *testing.T) {
 				t.Errorf("%s, %s sizes: %+v, %v", w.Name, sizes, c, err)
 			}
 		}
+	}
+}
+
+func TestEachDatagramOfAStreamIsTimedAndChecked(t *testing.T) {
+	const count = 50 // so few that a stock receive buffer holds all
+	for _, w := range []Way{Sock, SockUncoalesced, Conn} {
+		latencies, err := timeStream(w, count)
+		if err != nil || len(latencies) != count || slices.Min(latencies) <= 0 {
+			t.Errorf("%s: the latencies are %v: %v", w.Name, latencies, err)
+		}
+	}
+	cut := spoil("cut", func(b []Datagram) { b[0].Payload = b[0].Payload[:100] })
+	if _, err := timeStream(cut, count); err == nil || !strings.Contains(err.Error(), "is not as it was sent") {
+		t.Errorf("datagrams that are cut give the error %v", err)
 	}
 }
 

@@ -33,7 +33,9 @@ type Endpoint interface {
 
 var (
 	// Sock is package sock, used as its documentation shows.
-	Sock = Way{"sock", openSock}
+	Sock = Way{"sock", func() (Endpoint, error) { return openSock(sock.Auto) }}
+	// SockUncoalesced is Sock with Coalesce: Off. Like the other ways, it then never pauses to collect packets.
+	SockUncoalesced = Way{"sock-uncoalesced", func() (Endpoint, error) { return openSock(sock.Off) }}
 	// Conn is net.UDPConn.
 	Conn = Way{"net.UDPConn", func() (Endpoint, error) { return openConn() }}
 	// Batches is WriteBatch and ReadBatch of golang.org/x/net/ipv4.
@@ -57,9 +59,9 @@ type sockEndpoint struct {
 	in     []batch.Received
 }
 
-func openSock() (Endpoint, error) {
+func openSock(coalesce sock.Switch) (Endpoint, error) {
 	// Other ways add no runts, and the checker knows none.
-	s, err := sock.Open(sock.Config{Bind: home, Runt: sock.Off})
+	s, err := sock.Open(sock.Config{Bind: home, Runt: sock.Off, Coalesce: coalesce})
 	if err != nil {
 		return nil, err
 	}
