@@ -40,6 +40,7 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"megabytes":   r.column("mb_per_s", 1),
 		"value":       r.column("value", 1),
 		"lessOrMore":  rounds.lessOrMore,
+		"rival":       rounds.rivalOf,
 		"ratio":       rounds.dividedBy,
 		"median":      rounds.median,
 		"spread":      rounds.spread,
@@ -101,6 +102,20 @@ func TestDifferenceIsClaimedOnlyIfAllRoundsAgree(t *testing.T) {
 	} {
 		if got := ratios.lessOrMore(); got != want {
 			t.Errorf("%v is shown as %q, want %q", ratios, got, want)
+		}
+	}
+}
+
+func TestLeadWithinTheNoiseIsCalledThat(t *testing.T) {
+	ours := rounds{10, 20, 30}
+	for want, theirs := range map[string]rounds{
+		"19/s":                {9, 19, 29},
+		"21/s":                {11, 21, 31},
+		"12/s (within noise)": {11, 12, 13},
+		unknown:               nil,
+	} {
+		if got := theirs.rivalOf("/s", ours); got != want {
+			t.Errorf("%v is shown as %q, want %q", theirs, got, want)
 		}
 	}
 }
@@ -266,6 +281,19 @@ func (r rounds) lessOrMore() string {
 		return "more"
 	}
 	return "neither measurably less nor more"
+}
+
+// rivalOf returns the median with its unit, for a figure that stands beside ours. Unless the same side leads in all
+// rounds, it says that the difference is within the noise.
+func (r rounds) rivalOf(unit string, ours rounds) string {
+	text := r.median() + unit
+	switch low, _, high := r.dividedBy(ours).summary(); {
+	case high == 0:
+		return unknown
+	case low <= 1 && high >= 1:
+		return text + " (within noise)"
+	}
+	return text
 }
 
 // highest returns the highest figure. Unlike in the other methods, 0 is a valid one.
