@@ -64,6 +64,9 @@ func drawBurst(r *rand.Rand, shared *evs.Config) burst {
 		noise:      pick(r, 4, 4, 64, 256),
 		unnamed:    oneIn(r, 8),
 	}
+	if longest >= batch.DefaultMinLendBytes && oneIn(r, 4) {
+		b.sizes = []int{longest}
+	}
 	for range pick(r, 1, 2, 8) {
 		b.audiences = append(b.audiences, drawGroups(r))
 	}

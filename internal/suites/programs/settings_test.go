@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/protocol/core"
 )
@@ -36,9 +37,14 @@ func drawShared(r *rand.Rand, hosts int) evs.Config {
 		Secret:         pick(r, nil, nil, []byte("sixteen or more bytes")),
 		Compress:       pick(r, evs.CompressNone, evs.CompressNone, evs.CompressS2, evs.CompressS2, evs.CompressS2, evs.CompressZstd),
 		FailureTimeout: pick(r, 100*ms, 140*ms),
-		Limits:         evs.Limits{MaxMessageBytes: pick(r, 1<<10, 20_000, 20_000, 20_000, 140_000, 140_000)},
+		Limits:         evs.Limits{MaxMessageBytes: pick(r, 1<<10, 20_000, 20_000, 20_000, 140_000)},
 		Protocol:       evs.Protocol{Checksum: pick(r, evs.SwitchAuto, evs.SwitchAuto, evs.SwitchOff)},
 		Logger:         slog.New(slog.DiscardHandler),
+	}
+	if oneIn(r, 6) { // Only these settings let McastZeroCopy send without a copy.
+		c.Secret = nil
+		c.Compress = evs.CompressNone
+		c.Limits.MaxMessageBytes = batch.DefaultMinLendBytes + 9000
 	}
 	if oneIn(r, 3) {
 		for i := range hosts {
