@@ -67,6 +67,9 @@ func (m members) visit(t types.Type, owner string) {
 		if p == nil || !strings.HasPrefix(p.Path(), "stampede/") || m.visited[t] {
 			return
 		}
+		if p.Name() == "friend" { // it gives programs nothing, so the type that it holds may change
+			return
+		}
 		if m.visited[t] = true; isInternal(p.Path()) {
 			owner = describe(t)
 			if types.Comparable(t) {
