@@ -1,7 +1,9 @@
 package ci
 
 import (
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
@@ -11,7 +13,8 @@ import (
 // root leads from this package's directory, where its tests run, to the module's.
 const root = ".."
 
-// After make module, a fork builds with a module path of its own, and passes the tests of the module's structure.
+// After make module, a fork builds with a module path of its own, and passes the tests of the module's structure. It is
+// still compared with the releases, which have the old path.
 func TestFork(t *testing.T) {
 	fork := t.TempDir()
 	run(t, root, "git", "clone", "-q", ".", fork)
@@ -19,6 +22,27 @@ func TestFork(t *testing.T) {
 	vetModules(t, fork, append([]string{"."}, nested...))
 	// This runs in the background, where it may get little CPU time. So only this test's own timeout applies.
 	run(t, fork, "go", "test", "-count=1", "-timeout=0", "./internal/suites/archtest")
+	run(t, fork, "go", "run", "./internal/sim/search", "-time", "1h", "-only", "sparse/none/all/1s")
+	wantBrokenAPIFound(t, fork)
+}
+
+// wantBrokenAPIFound renames an exported method in a clone. The check of the last release's API must report that, and
+// nothing else.
+func wantBrokenAPIFound(t *testing.T, clone string) {
+	run(t, clone, "sed", "-i", "s/) Chaos(/) Havoc(/", "evs/evstest/faults.go")
+	cmd := exec.Command("go", "test", "-count=1", "-timeout=0", "./internal/suites/compat", "-run", "^TestRelease$/^exported_Go_API$")
+	cmd.Dir = clone
+	cmd.Env = append(os.Environ(), testenv.LongTests+"=1")
+	out, err := cmd.CombinedOutput()
+	var changes []string
+	for line := range strings.Lines(string(out)) {
+		if line = strings.TrimSpace(line); strings.HasPrefix(line, "- ") {
+			changes = append(changes, line)
+		}
+	}
+	if want := []string{"- ./evs/evstest.(*Cluster).Chaos: removed"}; err == nil || !slices.Equal(changes, want) {
+		t.Errorf("the check of the API ends with %v, and finds %q, want %q:\n%s", err, changes, want, out)
+	}
 }
 
 // run runs a command in a directory, and returns its standard output without the last newline.

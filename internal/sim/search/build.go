@@ -45,6 +45,9 @@ func (b builder) buildRevision(ctx context.Context, revision string) (string, er
 	if _, err := os.Stat(filepath.Join(source, meterFile)); err != nil {
 		return "", fmt.Errorf("%s cannot run situations, because its simulator measures no speed: name 0.7.0 (bf003f62) or a later revision", revision)
 	}
+	if err := b.renameModule(ctx, source); err != nil {
+		return "", err
+	}
 	for _, name := range []string{meterFile, portsFile, simulateFile} {
 		if err := copyFile(filepath.Join(source, name), filepath.Join(b.root, name)); err != nil {
 			return "", err
@@ -55,6 +58,20 @@ func (b builder) buildRevision(ctx context.Context, revision string) (string, er
 		return "", fmt.Errorf("%s does not compile with the present %s and %s: %w", revision, meterFile, portsFile, err)
 	}
 	return program, nil
+}
+
+// renameModule gives an unpacked revision the module path of the working tree, which make module may have changed since.
+func (b builder) renameModule(ctx context.Context, source string) error {
+	module, err := b.run(ctx, b.root, nil, "go", "list", "-m")
+	if err != nil {
+		return err
+	}
+	script, err := filepath.Abs(filepath.Join(b.root, "internal/release/rename-module"))
+	if err != nil {
+		return err
+	}
+	_, err = b.run(ctx, source, nil, script, string(bytes.TrimSpace(module)))
+	return err
 }
 
 func (b builder) compile(ctx context.Context, source, name string) (string, error) {

@@ -1,9 +1,11 @@
 // Command tally is a replicated service and its clients. The tests build it with the packages of a release and with
-// the present ones, so it may use only what 0.3.0 exports.
+// the present ones, so it may use only what 0.3.0 has.
 //
 //	tally replica [flags]            runs a replica; SIGUSR1 stops the service with a snapshot
 //	tally count ADDRESSES NAME       prints its session, and then sends commands and follows their events for ever
 //	tally report ADDRESSES SESSION…  prints the state, a hash of all events, and the last command of each session
+//	tally backup SOURCE FILE         writes a backup of a replica's directory or address, as stampede replica backup does
+//	tally restore FILE DIRECTORY     restores a backup for processor 1
 package main
 
 import (
@@ -18,6 +20,7 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -26,6 +29,7 @@ import (
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
 	"stampede/examples/service"
+	"stampede/internal/replication/journal"
 )
 
 // tally counts the commands of each name. A command is a name, its result is the count, and its event has both.
@@ -60,10 +64,29 @@ func (m *tally) Restore(r io.Reader) error {
 var ctx = context.Background()
 
 func main() {
-	if os.Args[1] == "replica" {
+	switch os.Args[1] {
+	case "replica":
 		service.Exit(runReplica())
-		return
+	case "backup":
+		backUp(os.Args[2], os.Args[3])
+	case "restore":
+		must(0, replica.RestoreBackup(must(os.Open(os.Args[2])), os.Args[3], "tally", 1))
+	default:
+		runClient()
 	}
+}
+
+func backUp(source, file string) {
+	w := must(os.Create(file))
+	if filepath.IsAbs(source) {
+		must(0, journal.BackUpDirectory(w, source))
+	} else {
+		must(0, client.Backup(ctx, client.Options{Addresses: []string{source}}, w))
+	}
+	must(0, w.Close())
+}
+
+func runClient() {
 	o := client.Options{Service: "tally", Addresses: strings.Split(os.Args[2], ",")}
 	c := must(client.Connect(ctx, o))
 	defer c.Close()
