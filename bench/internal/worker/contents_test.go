@@ -6,8 +6,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/klauspost/compress/s2"
-
 	"stampede/evs"
 	"stampede/internal/testkit/testenv"
 )
@@ -44,17 +42,21 @@ func sentTogether(t *testing.T, s Plan, way string) (all []byte) {
 	return all
 }
 
-func TestCompressionFindsNoRepeatedMessages(t *testing.T) {
+func TestFillerDoesNotRepeatWithCompression(t *testing.T) {
 	for _, way := range []string{"copy", "zero copy", "commands"} {
-		for filler, leastPercent := range map[Filler]int{Noise: 90, Letters: 50, Prose: 20} {
+		for _, filler := range []Filler{Noise, Letters, Prose} {
 			for _, size := range []int{200, 1 << 16} {
 				s := flood()
 				s.Size = size
 				s.Filler = filler
 				s.Compress = evs.CompressS2
 				sent := sentTogether(t, s, way)
-				if percent := 100 * len(s2.EncodeBetter(nil, sent)) / len(sent); percent < leastPercent {
-					t.Errorf("%s, filler %d, %d B: the messages shrink to %d %%", way, filler, size, percent)
+				messages := len(sent) / size
+				for _, n := range []int{0, 1, messages / 2, messages - 1} {
+					sample := sent[n*size+StampEnd:][:200-trailerFrom]
+					if count := bytes.Count(sent, sample); count != 1 {
+						t.Errorf("%s, filler %d, %d B: the filler of message %d is sent %d times", way, filler, size, n, count)
+					}
 				}
 			}
 		}
