@@ -144,8 +144,10 @@ func (s *packetSocket) checkArrivals(r *receiver) (changed bool) {
 		return false
 	}
 	s.deaf = true
-	s.sender.packet = nil
-	s.reportUDP(fmt.Errorf("datagrams arrive at %s, but its driver does not show them to packet sockets", s.plan.ifi.Name))
+	s.status.guard.afterSend(func() {
+		s.sender.packet = nil
+		s.reportUDP(fmt.Errorf("datagrams arrive at %s, but its driver does not show them to packet sockets", s.plan.ifi.Name))
+	})
 	return true
 }
 
