@@ -352,3 +352,15 @@ func TestRefusedMessageIsAcceptedBesideAFlood(t *testing.T) {
 		w.finish()
 	}
 }
+
+func TestLeaveIsUnconfirmedIfOwnMessagesAreNotDelivered(t *testing.T) {
+	w := newWorld(t, 1, 2, small).form()
+	n := w.nodes[0]
+	n.asleep = true
+	n.send(engine.Agreed, 10)
+	n.Leave()
+	w.must("the end", 2100*time.Millisecond, func() bool { return n.Err() != nil })
+	if n.Err() != engine.ErrUnconfirmed || len(w.nodes[1].delivered) != 1 {
+		t.Errorf("%v, and the other member has %d messages", n.Err(), len(w.nodes[1].delivered))
+	}
+}

@@ -25,7 +25,7 @@ import (
 //	drops SECTION                              where its rule is: a number in docs/protocol.md, "security" or "replication"
 //	caught WORLD as CLASS...                   a scenario's name, a seed, or loaded-SEED
 //	caught FIRST..LAST as CLASS...             a range of seeds, in which some random world must fail
-//	caught go test PACKAGE TEST
+//	caught go test PACKAGE TEST [FLAG...]
 //	harmless: why nothing breaks without it
 //	in FILE
 //	 context
@@ -50,6 +50,7 @@ type catch struct {
 	classes     []string
 	pkg         string // of the test
 	test        string
+	flags       []string // of the test
 }
 
 // piece is one replacement.
@@ -124,8 +125,8 @@ func (p *piece) add(line string) {
 
 func (m *mutant) parseCatch(words []string) bool {
 	switch {
-	case len(words) == 4 && words[0] == "go" && words[1] == "test":
-		m.known = append(m.known, catch{pkg: words[2], test: words[3]})
+	case len(words) >= 4 && words[0] == "go" && words[1] == "test":
+		m.known = append(m.known, catch{pkg: words[2], test: words[3], flags: words[4:]})
 	case len(words) >= 3 && words[1] == "as":
 		c := catch{world: words[0], classes: words[2:]}
 		if strings.Contains(c.world, "..") {

@@ -109,7 +109,7 @@ func (m *mutant) caughtByTest(t *testing.T, programs *testPrograms) (caught bool
 		if c.test == "" {
 			continue
 		}
-		out, failed, err := programs.run(t, m.name, c.pkg, "-test.run", "^"+c.test+"$")
+		out, failed, err := programs.run(t, m.name, c.pkg, append([]string{"-test.failfast", "-test.run", "^" + c.test + "$"}, c.flags...)...)
 		testenv.Must(t, err)
 		if failed && bytes.Contains(out, []byte("--- FAIL: "+c.test)) {
 			t.Logf("caught by %s of %s", c.test, c.pkg)

@@ -67,8 +67,8 @@ var promises = map[string][2][]string{
 		{"never-merge", "silent-members-not-suspected", "11-one-link-is-dead"},
 	},
 	"self-delivery": {
-		{"batch/repack.go", "order/end.go"},
-		{"own-last-datagrams-not-reported", "sent-with-first-fragment", "12-credit-never-locks"},
+		{"batch/repack.go", "order/end.go", "internal/protocol/member/leaving.go"},
+		{"own-last-datagrams-not-reported", "sent-with-first-fragment", "leaves-before-own-delivery", "12-credit-never-locks"},
 	},
 	"atomicity": {
 		{"order/recovery.go", "order/end.go"},
