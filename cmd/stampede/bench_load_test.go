@@ -30,15 +30,16 @@ func TestBenchOnLimitedLinks(t *testing.T) {
 	}
 }
 
-// Equal messages would seem to pass the link at ten times its rate or more.
+// Equal messages would seem to pass the link at many times its rate.
 func TestCompressedRandomDataDoesNotExceedTheLink(t *testing.T) {
 	testenv.Real(t)
 	testenv.Long(t)
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "tc")
 	compileQuickly(t)
-	const linkMbps = 20
-	common := fmt.Sprintf("--lab --link-rate %d --hosts 2 --senders 1 --size 1350 --data random --compress s2 --warmup 500ms --duration 1s ", linkMbps)
+	const linkMbps = 20 // of host 2 alone, because the uncompressed TCP of an outside client must not be the limit
+	common := fmt.Sprintf("--lab --link-rate 500 --slow-port %d --hosts 2 --senders 1 --warmup 500ms --duration 1s ", linkMbps) +
+		"--size 1350 --data random --compress s2 "
 	for _, arg := range []string{"--via libevs --clients 2", "--engine replica-memory --stream --in-flight 200", "--engine replica-memory --in-flight 200"} {
 		r := results(t, brief(strings.Fields(common+arg)...)...)[0]
 		if mbps := 8 * r.MBPerS; mbps == 0 || mbps > 2*linkMbps {
