@@ -86,3 +86,34 @@ func TestNewConfigurationFreesScarceNamesThatNoMessageUses(t *testing.T) {
 	}
 	w.end() // which checks the groups of each message
 }
+
+func TestSetsThatDifferInOneByteGetTheirOwnNames(t *testing.T) {
+	for _, groups := range []int{1, 2, 100} {
+		s := groupSets{ids: map[string]uint16{}}
+		keys := numberedSet(1, groups)
+		s.add(keys)
+		s.announced[0] = true
+		if !s.isLast(keys) {
+			t.Errorf("%d groups: the same keys are another set", groups)
+		}
+		changed := numberedSet(1, groups)
+		changed[groups-1][wire.GroupBytes-1]++
+		for name, other := range map[string][]wire.Group{"a changed last byte": changed, "one more group": numberedSet(1, groups+1)} {
+			if _, known := s.find(other); known || s.isLast(other) {
+				t.Errorf("%d groups: keys with %s are the same set", groups, name)
+			}
+		}
+	}
+}
+
+// BenchmarkSameSet recognizes the groups of the last message.
+func BenchmarkSameSet(b *testing.B) {
+	s := groupSets{ids: map[string]uint16{}}
+	keys := numberedSet(1, 100)
+	s.add(keys)
+	for b.Loop() {
+		if _, known := s.find(keys); !known {
+			b.Fatal("the set is unknown")
+		}
+	}
+}
