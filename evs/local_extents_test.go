@@ -1,0 +1,53 @@
+package evs
+
+import (
+	"testing"
+
+	"stampede/batch"
+	"stampede/order"
+	"stampede/wire"
+)
+
+// The work for interleaved groups, of the loop and of the readers, does not grow with the number of handles.
+func TestHandlesAreOfferedOnlyTheirOwnMessages(t *testing.T) {
+	const messages, datagrams, frameBytes = 2000, 20, wire.MessageOverhead + 16
+	for _, count := range []int{2, 5, 50, 1000} {
+		f := newFanout(new(lifetime), Member{}, new(order.Memory))
+		f.view = &view{members: []Member{{ID: 1}}}
+		var sets []*order.Set
+		for k := range count {
+			g := Group{byte(k), byte(k >> 8)}
+			sets = append(sets, &order.Set{Keys: []wire.Group{wire.Group(g)}})
+			h := new(local)
+			h.receives.Store(newFilter(false, []Group{g}))
+			if err := f.add(h); err != nil {
+				t.Fatal(err)
+			}
+		}
+		chunk, work := new(batch.Chunk), 0
+		for n := range datagrams {
+			first := n * messages / datagrams
+			d := order.Delivery{Number: uint64(1 + first), Chunk: chunk, Sets: sets}
+			for i := range messages / datagrams {
+				d.Frames = wire.AppendMessage(d.Frames, wire.Agreed, uint16((first+i)%count), 1, 16)
+				d.Frames = append(d.Frames, make([]byte, 16)...)
+			}
+			work += f.offer([]order.Delivery{d}, uint64(1+n))
+		}
+		if work > 2*messages {
+			t.Errorf("%d handles: %d messages have taken %d steps", count, messages, work)
+		}
+		for k, h := range f.handles {
+			if len(h.inLoop.burst) != 1 {
+				t.Fatalf("%d handles: the datagrams of one chunk have taken %d items", count, len(h.inLoop.burst))
+			}
+			bytes := len(h.inLoop.burst[0].run.Frames)
+			for _, e := range h.inLoop.extents {
+				bytes += len(e.frames())
+			}
+			if want := messages / count * frameBytes; bytes != want {
+				t.Fatalf("%d handles: handle %d must read %d bytes, want %d", count, k, bytes, want)
+			}
+		}
+	}
+}
