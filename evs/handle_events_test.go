@@ -113,7 +113,11 @@ func TestEventsEndsAtCloseAlthoughMessagesAreFetched(t *testing.T) {
 func TestSlowLoopWithEventsIsNotClosed(t *testing.T) {
 	withWaitingMessages(t, 100, func(t *testing.T, sender, h *evs.Handle) {
 		go func() {
-			for payload := make([]byte, 1000); sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{topic(0)}, payload) == nil; {
+			payload := make([]byte, 1000)
+			for range 30_000 { // more than the history and the queues take
+				if sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{topic(0)}, payload) != nil {
+					return
+				}
 			}
 		}()
 		count := 0

@@ -51,3 +51,26 @@ func TestHandlesAreOfferedOnlyTheirOwnMessages(t *testing.T) {
 		}
 	}
 }
+
+// Short datagrams of different senders are copied into one chunk.
+func TestItemHasOneSenderAndOneChunk(t *testing.T) {
+	frames := wire.AppendMessage(nil, wire.Agreed, 0, 1, 0)
+	a, b := new(batch.Chunk), new(batch.Chunk)
+	h := new(local)
+	for i, c := range []struct {
+		d       order.Delivery
+		newItem bool
+	}{
+		{d: order.Delivery{Member: 0, Chunk: a}, newItem: true},
+		{d: order.Delivery{Member: 0, Chunk: a}, newItem: false},
+		{d: order.Delivery{Member: 1, Chunk: a}, newItem: true},
+		{d: order.Delivery{Member: 1, Chunk: b}, newItem: true},
+		{d: order.Delivery{Member: 1}, newItem: true},
+		{d: order.Delivery{Member: 1}, newItem: true}, // it may be in another buffer of the pool
+	} {
+		c.d.Frames = frames
+		if got := h.addSpan(&c.d, &span{end: len(frames)}, nil, uint64(1+i)); got != c.newItem {
+			t.Errorf("delivery %d begins an item: %v, want %v", i, got, c.newItem)
+		}
+	}
+}
