@@ -69,7 +69,9 @@ func TestItemHasOneSenderAndOneChunk(t *testing.T) {
 		{d: order.Delivery{Member: 1}, newItem: true}, // it may be in another buffer of the pool
 	} {
 		c.d.Frames = frames
-		if got := h.addSpan(&c.d, &span{end: len(frames)}, nil, uint64(1+i)); got != c.newItem {
+		before := len(h.inLoop.burst)
+		h.addSpan(&c.d, &span{end: len(frames)}, nil, uint64(1+i))
+		if got := len(h.inLoop.burst) > before; got != c.newItem {
 			t.Errorf("delivery %d begins an item: %v, want %v", i, got, c.newItem)
 		}
 	}
