@@ -38,6 +38,8 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"perSend":     r.column("datagrams_per_send", 1),
 		"perReceive":  r.column("datagrams_per_receive", 1),
 		"megabytes":   r.column("mb_per_s", 1),
+		"megabits":    r.column("mb_per_s", 1./8),
+		"cpuPerByte":  r.column("cpu_ns_per_byte", 1),
 		"value":       r.column("value", 1),
 		"lessOrMore":  rounds.lessOrMore,
 		"rival":       rounds.rivalOf,
@@ -157,6 +159,7 @@ func readRecording(t *testing.T) *recording {
 				run[column] = row[i]
 			}
 			run["total_rate"] = fmt.Sprintf("%.0f", run.number("rate")*run.number("senders"))
+			run["cpu_ns_per_byte"] = fmt.Sprint(run.number("cpu_ns_per_delivery") / max(1, run.number("size")))
 			r.runs = append(r.runs, run)
 		}
 	}
