@@ -330,12 +330,21 @@ func TestShortQueueIsNotSlow(t *testing.T) {
 	})
 }
 
-// TestIdleReaderHoldsUpNobody: a program has received one message with Events, and waits for the next one. A flood to another
-// group is then as quick as before: it does not even wait until the processor looks after its handles.
+// TestIdleReaderHoldsUpNobody: two programs have received a few messages, with Events and with Receive, and wait for the
+// next one. A flood to another group is then as quick as before: it does not even wait until the processor looks
+// after its handles.
 func TestIdleReaderHoldsUpNobody(t *testing.T) {
 	t.Parallel()
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		go drain(c.Handle(1, rare))
+		h := c.Handle(1, rare)
+		go func() {
+			for buf := make([]evs.Event, 1); t.Context().Err() == nil; {
+				if _, err := h.Receive(t.Context(), buf); err != nil {
+					return
+				}
+			}
+		}()
 		sender := c.Handle(2)
 		flood := func() time.Duration {
 			time.Sleep(time.Second)
@@ -347,10 +356,16 @@ func TestIdleReaderHoldsUpNobody(t *testing.T) {
 		}
 		before := flood()
 		var after time.Duration
-		for range 3 {
-			// The two messages share a datagram, which the reader therefore finishes in a call that returns no event.
-			for _, to := range []evs.Group{rare, unread} {
-				must(t, sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{to}, []byte("short")))
+		for round := range 3 {
+			// The announcement of a new, long list of groups fills the datagram of the last messages to the readers. So
+			// each finishes that datagram in a call that returns no event.
+			var many []evs.Group
+			for i := range 100 {
+				many = append(many, evs.GroupNamed(fmt.Sprint(round, ".", i)))
+			}
+			time.Sleep(time.Second) // The datagram must not have the end of the flood.
+			for _, to := range [][]evs.Group{{rare}, {rare}, {rare}, many} {
+				must(t, sender.McastGroups(t.Context(), evs.Agreed, to, []byte("short")))
 			}
 			after = max(after, flood())
 		}
