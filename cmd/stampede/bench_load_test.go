@@ -37,7 +37,7 @@ func TestCompressedRandomDataDoesNotExceedTheLink(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "tc")
 	compileQuickly(t)
-	const linkMbps = 20 // of host 2 alone, because the uncompressed TCP of an outside client must not be the limit
+	const linkMbps = 20 // Only the port of host 2 is this slow, so that the uncompressed TCP of an outside client is not the limit.
 	common := fmt.Sprintf("--lab --link-rate 500 --slow-port %d --hosts 2 --senders 1 --warmup 500ms --duration 1s ", linkMbps) +
 		"--size 1350 --data random --compress s2 "
 	for _, arg := range []string{"--via libevs --clients 2", "--engine replica-memory --stream --in-flight 200", "--engine replica-memory --in-flight 200"} {

@@ -48,9 +48,9 @@ type catch struct {
 	world       string
 	first, last int // seeds, if world is a range
 	classes     []string
-	pkg         string // of the test
+	pkg         string // package of the test
 	test        string
-	flags       []string // of the test
+	flags       []string // command-line flags for the test
 }
 
 // piece is one replacement.
