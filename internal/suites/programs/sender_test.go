@@ -78,12 +78,17 @@ func drawBurst(r *rand.Rand, shared *evs.Config) burst {
 
 // startBurst lets the program send, unless it is still sending.
 func (g *program) startBurst(b burst) {
+	g.startSending(func() error { return g.sendBurst(b) })
+}
+
+// startSending runs calls as the program's sending goroutine, unless there still is one.
+func (g *program) startSending(calls func() error) {
 	if g.sending.Swap(true) {
 		return
 	}
 	g.w.tasks.Go(func() {
 		defer g.sending.Store(false)
-		err := g.sendBurst(b)
+		err := calls()
 		if err != nil && !g.mayEndWith(err) {
 			g.w.fault("%v: a call to send, join or leave: %v", g, err)
 		}
