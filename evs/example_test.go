@@ -55,7 +55,7 @@ func Example() {
 				Cluster: "auction", ID: evs.ProcessorID(i + 1), Expect: evs.Expected{Count: 3}, StartTogether: true,
 				Bind: bind, Peers: peers, FailureTimeout: time.Minute, // no member is excluded on a busy machine
 			}, evs.GroupNamed("bids"))
-			defer p.Leave(ctx)
+			defer p.Leave(context.WithoutCancel(ctx))
 			if err := h.McastJoined(ctx, evs.Agreed, fmt.Appendf(nil, "bid %d", i)); err != nil {
 				log.Fatal(err)
 			}

@@ -60,7 +60,7 @@ func run(id evs.ProcessorID, receives []evs.Group, role func(*evs.Handle) error)
 	if err := role(h); err != nil {
 		return err
 	}
-	return p.Leave(ctx)
+	return p.Leave(context.WithoutCancel(ctx))
 }
 
 // answer replies to each request. The reply leaves with the next Poll.

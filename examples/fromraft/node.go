@@ -71,6 +71,7 @@ func (n *node) run(ctx context.Context) error {
 }
 
 // close ends the node. It leaves the cluster, so that the others need not wait for the failure timeout.
+// It needs a context that is still live, because Leave drops queued messages once ctx has ended.
 func (n *node) close(ctx context.Context) error {
 	return errors.Join(n.replica.Close(), n.processor.Leave(ctx))
 }
