@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,24 +24,29 @@ import (
 func TestREADME(t *testing.T) {
 	testenv.NeedRoot(t)
 	r := newReader(t)
-	r.paste(t, ".", commands(t, "README.md"))
-	r.paste(t, ".", commands(t, "docs/start.md"))
-	r.paste(t, "stampede", commands(t, "docs/libevs.md")[:1]) // only the first program
+	r.paste(t, ".", []string{"git clone https://git.example.com/you/stampede\n"})
+	r.paste(t, "stampede", commands(t, "README.md", "", "sh")) // Its program is examples/news, which has a test.
+	r.paste(t, ".", commands(t, "docs/start.md", "sh", "go"))
+	r.paste(t, "stampede", commands(t, "docs/libevs.md", "sh")[:1]) // only the first program
 }
 
 // fenced matches a code block of a document: its language and its lines.
 var fenced = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 
-// commands returns what a reader does with each code block of a document. Blocks without a language are commands for the
-// clone, and Go programs are saved as main.go.
-func commands(t *testing.T, document string) (list []string) {
+// commands returns what a reader does with the code blocks of a document that are in the given languages.
+// Go programs are saved as main.go, and the other blocks are commands.
+func commands(t *testing.T, document string, languages ...string) (list []string) {
 	text, err := os.ReadFile(filepath.Join(root, document))
 	testenv.Must(t, err)
-	formats := map[string]string{"sh": "%s", "": "(cd stampede\n%s)\n", "go": "cat >main.go <<\\END\n%sEND\n"}
 	for _, m := range fenced.FindAllStringSubmatch(string(text), -1) {
-		if format, ok := formats[m[1]]; ok {
-			list = append(list, fmt.Sprintf(format, m[2]))
+		language, block := m[1], m[2]
+		if !slices.Contains(languages, language) {
+			continue
 		}
+		if language == "go" {
+			block = "cat >main.go <<\\END\n" + block + "END\n"
+		}
+		list = append(list, block)
 	}
 	if list == nil {
 		t.Fatalf("%s has no commands", document)
