@@ -20,7 +20,7 @@ func TestClientsGetExactlyTheirMessagesBesideAProtectedService(t *testing.T) {
 	type client struct {
 		*evs.Handle
 		uid       int
-		got, want []string
+		got, want []description
 	}
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -50,20 +50,16 @@ func TestClientsGetExactlyTheirMessagesBesideAProtectedService(t *testing.T) {
 					must(t, err)
 					for _, e := range buf[:n] {
 						if e.Kind == evs.Deliver {
-							c.got = append(c.got, describeMessage(e.Number, e.Groups(), e.Payload))
+							c.got = append(c.got, describeMessage(&e, e.Groups()))
 						}
 					}
 				}
-				sender, err := r.p.Handle(evs.HandleOptions{})
-				must(t, err)
+				sender := r.embeddedHandle()
 				send := func(to []evs.Group) {
-					payload := randomPayload(random)
-					number, err := sender.McastConfirmed(ctx, evs.Agreed, to, payload)
-					must(t, err)
-					description := describeMessage(number, to, payload)
+					sent := sendDescribed(t, sender, randomGuarantee(random), to, randomPayload(random))
 					for _, c := range clients {
 						if haveCommonGroup(to, c.Groups()) {
-							c.want = append(c.want, description)
+							c.want = append(c.want, sent)
 						}
 					}
 				}
@@ -92,7 +88,7 @@ func TestClientsGetExactlyTheirMessagesBesideAProtectedService(t *testing.T) {
 					for len(c.got) < len(c.want) {
 						read(c, func() (int, error) { return c.Receive(ctx, buf) })
 					}
-					wantMessages(t, k, c.got, c.want)
+					wantEvents(t, k, c.got, c.want)
 				}
 				if r.s.counters.Behind.Load() == 0 {
 					t.Error("no write was partial")
