@@ -68,7 +68,7 @@
 // ones. If the rest is too small for a useful fragment (at most one sixteenth
 // of the datagram), it is padded with zeros. So all waiting datagrams but the
 // last have the full size and are adjacent in memory, and the kernel reads a
-// GSO batch (train) of them as one piece.
+// GSO batch of them as one piece.
 //
 // There is no timer. When only the open datagram is left, Pop closes it. So a
 // single message is sent at once, and a busy sender fills its datagrams.

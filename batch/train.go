@@ -6,7 +6,7 @@ import (
 	"net/netip"
 )
 
-// Limits of a train, which one sendmsg with UDP_SEGMENT sends (udp(7)).
+// Limits of a GSO batch, which one sendmsg with UDP_SEGMENT sends (udp(7)).
 const (
 	MaxSegments   = 64             // most datagrams in one GSO send (the kernel's UDP_MAX_SEGMENTS)
 	SafeSegments  = 63             // most datagrams in a GSO send that Linux before 5.16 accepts too: it also counts the headers
@@ -14,22 +14,22 @@ const (
 	MaxParts      = 1024           // most slices of memory (iovecs) that one sendmsg can send (UIO_MAXIOV)
 )
 
-// Train is a run of datagrams that one call can send. All have the same size,
+// Train is a GSO batch: a run of datagrams that one call can send. All have the same size,
 // but the last may be shorter.
 type Train struct {
 	To           netip.AddrPort // destination of the datagrams; the zero AddrPort means the socket's multicast group, or all its peers
-	SegmentBytes int            // size in bytes of each datagram of the train but the last, which may be shorter
-	Count        int            // number of datagrams in the train, at least 1
-	Bytes        int            // total size of all datagrams in the train
+	SegmentBytes int            // size in bytes of each datagram of the GSO batch but the last, which may be shorter
+	Count        int            // number of datagrams in the GSO batch, at least 1
+	Bytes        int            // total size of all datagrams in the GSO batch
 	Link         uint8          // index of the link on which the datagrams are sent; Add and AddParts choose link 0
 
 	alone      bool // whether no further datagram may join the train; see AddAlone and Copy
 	first, end int  // bounds of the slices that hold the train's datagrams: SendBatch.iov[first:end]
 }
 
-// RuntBytes is the size of a runt: a datagram of zeros that ends a train of datagrams of equal
-// size, because some kernels damage such trains. The smallest Ethernet frame has room for 18 bytes;
-// some cards fail if the last datagram of a train is shorter.
+// RuntBytes is the size of a runt: a datagram of zeros that ends a GSO batch whose datagrams have equal
+// size, because some kernels damage such batches. The smallest Ethernet frame has room for 18 bytes;
+// some NICs fail if the last datagram of a GSO batch is shorter.
 const RuntBytes = 64
 
 // IsRunt reports whether the datagram b is a runt, which receivers must ignore.
@@ -38,16 +38,16 @@ func IsRunt(b []byte) bool {
 }
 
 // SendBatch collects datagrams for one call of sock.Socket.Send and groups them
-// into trains. The zero value is ready to use; sock.Socket.NewBatch returns one
-// with the limits of a socket, whose trains that socket need not divide.
+// into GSO batches. The zero value is ready to use; sock.Socket.NewBatch returns one
+// with the limits of a socket, so that the socket need not divide its GSO batches.
 //
 // A SendBatch copies nothing and retains no chunks. The memory of its datagrams
 // must not change until Send has returned. Send does not empty the batch: call
 // Reset. A SendBatch is not safe for concurrent use.
 type SendBatch struct {
-	Trains      []Train // the datagrams to send, grouped into trains, in the order in which they were added
-	MaxSegments int     // most datagrams in one train; 0 = the constant MaxSegments, 1 = each datagram goes alone
-	MaxBytes    int     // most bytes in one train; 0 = MaxTrainBytes
+	Trains      []Train // the datagrams to send, grouped into GSO batches, in the order in which they were added
+	MaxSegments int     // most datagrams in one GSO batch; 0 = the constant MaxSegments, 1 = each datagram goes alone
+	MaxBytes    int     // most bytes in one GSO batch; 0 = MaxTrainBytes
 
 	// NoLoopback states that no other socket on the sender's host needs the multicast datagrams
 	// of this batch, so the kernel need not copy them. Reset does not change it.
@@ -78,8 +78,8 @@ func (b *SendBatch) Reset() {
 	b.NoWait = false
 }
 
-// Iov returns the memory of a train in order. Adjacent datagrams are merged, so
-// a train of full datagrams in one chunk is a single slice. The result is valid
+// Iov returns the memory of a GSO batch in order. Adjacent datagrams are merged, so
+// a GSO batch of full datagrams in one chunk is a single slice. The result is valid
 // until the next Add or Reset.
 func (b *SendBatch) Iov(t *Train) [][]byte { return b.iov[t.first:t.end] }
 
@@ -99,7 +99,7 @@ func (b *SendBatch) Iov(t *Train) [][]byte { return b.iov[t.first:t.end] }
 //	err := s.Send(out) // headers and payload may change afterwards
 //	out.Reset()
 //
-// The datagram joins a train as Add describes.
+// The datagram joins a GSO batch as Add describes.
 func (b *SendBatch) AddParts(to netip.AddrPort, parts ...[]byte) {
 	n := 0
 	for _, part := range parts {
@@ -119,9 +119,9 @@ func (b *SendBatch) AddParts(to netip.AddrPort, parts ...[]byte) {
 // to is the zero AddrPort. It is for datagrams from a Packer; AddParts sends plain
 // slices. If d.Pieces are wrong, Add leaves d out, and Err returns the reason.
 //
-// The datagram joins the last train if the address is the same, if it is not longer
-// than the train's datagrams, and if the limits allow it. A shorter datagram ends
-// its train.
+// The datagram joins the last GSO batch if the address is the same, if it is not longer
+// than the datagrams there, and if the limits allow it. A shorter datagram ends
+// its GSO batch.
 func (b *SendBatch) Add(to netip.AddrPort, d *Datagram) {
 	if d.Pieces != nil {
 		b.addPieces(to, d)
@@ -160,7 +160,7 @@ func (b *SendBatch) newTrain(to netip.AddrPort, n int) *Train {
 	return &b.Trains[len(b.Trains)-1]
 }
 
-// AddAlone is Add for a datagram that must not be part of a train: some devices lose trains.
+// AddAlone is Add for a datagram that must not be part of a GSO batch: some devices lose those.
 func (b *SendBatch) AddAlone(to netip.AddrPort, d *Datagram) {
 	segments, trains := b.MaxSegments, len(b.Trains)
 	b.MaxSegments = 1
@@ -171,7 +171,7 @@ func (b *SendBatch) AddAlone(to netip.AddrPort, d *Datagram) {
 	}
 }
 
-// Copy adds a copy of each train that goes to all processors, for each of the addresses.
+// Copy adds a copy of each GSO batch that goes to all processors, for each of the addresses.
 func (b *SendBatch) Copy(to []netip.AddrPort) {
 	if len(to) == 0 {
 		return
@@ -221,7 +221,7 @@ func (b *SendBatch) addPart(t *Train, part []byte) {
 }
 
 // Datagram appends the memory of datagram i of t to dst, 0 <= i < t.Count. It
-// serves senders that cannot send trains, and tests that lose single datagrams.
+// serves senders that cannot send GSO batches, and tests that lose single datagrams.
 func (b *SendBatch) Datagram(t *Train, i int, dst [][]byte) [][]byte {
 	from := i * t.SegmentBytes
 	n := min(t.SegmentBytes, t.Bytes-from)
@@ -240,7 +240,7 @@ func (b *SendBatch) Datagram(t *Train, i int, dst [][]byte) [][]byte {
 	return dst
 }
 
-// Cutter cuts a train into its datagrams, one after the other. For long trains it is
+// Cutter cuts a GSO batch into its datagrams, one after the other. For long ones it is
 // faster than SendBatch.Datagram.
 type Cutter struct {
 	parts   [][]byte // slices of the train that are not yet completely cut into datagrams
@@ -282,7 +282,7 @@ const (
 	Multicast        // the packet was addressed to the multicast group
 )
 
-// Received is one received packet: a datagram, or a train of datagrams that the
+// Received is one received packet: a datagram, or a GSO batch of datagrams that the
 // kernel has merged (UDP_GRO). Datagrams splits it.
 type Received struct {
 	Bytes        []byte         // payload of the received packet: one datagram, or several that GRO has merged, back to back

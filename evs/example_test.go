@@ -358,8 +358,25 @@ func (c *counter) value() (sum int64) {
 	return sum
 }
 
-// Members exchange their state at each Regular event, because one of them may be new, or
-// come from the other side of a partition. The package comment explains the steps.
+// A processor that starts later does not receive earlier messages, so it has no state. After a
+// partition, the two sides have different states. A Regular event does not tell which of these
+// has happened. So the members exchange their states at each Regular event:
+//
+//  1. Each one sends its state to the group as an Agreed message, with the ID of the
+//     configuration. A member that has just started sends an empty state.
+//  2. Until a member has received the states of all Members, it keeps other messages, and does
+//     not apply them yet.
+//  3. Then all have the same list of states. They choose one, or merge them, by a rule with
+//     the same result at each of them, and apply the messages that they have kept.
+//
+// If the next Regular event comes before step 3, a member applies what it has kept to its own
+// state and begins again. This example does all that for a counter.
+//
+// For this, the program must run on all processors of the cluster, and join the group before
+// Start: otherwise it misses the states of the others, and waits for ever. A program that joins
+// later, for instance through a daemon, asks for the state with an Agreed message instead, and
+// keeps the messages that it receives after its own. A member answers with the state that it has
+// when it receives the request.
 func Example_state() {
 	first := netip.MustParseAddrPort("127.0.0.1:7611")
 	var all []*counter

@@ -41,7 +41,7 @@ type Alarm struct {
 	// Longest is set if longer datagrams than this do not arrive. The members need a
 	// configuration with shorter ones.
 	Longest int
-	// Trains is set if trains of this processor do not arrive, and single datagrams do.
+	// Trains is set if GSO batches of this processor do not arrive, and single datagrams do.
 	Trains bool
 	// Forged is set if somebody forges datagrams, or a member has a bug.
 	Forged bool

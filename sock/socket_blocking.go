@@ -14,7 +14,7 @@ import (
 var errNoRoom = errors.New("sock: len(dst) is 0: receive into make([]batch.Received, 64)")
 
 // ReceiveContext waits for packets and stores up to len(dst) of them in dst. Each is a
-// datagram or a train: read it with batch.Received.Datagrams. Its bytes are valid until the
+// datagram or a GSO batch: read it with batch.Received.Datagrams. Its bytes are valid until the
 // next receive; see Receive.
 //
 // It returns at least one packet, or an error:

@@ -49,7 +49,7 @@ func (s *Socket) Links() []LinkInfo {
 // LinkTo returns the number of the link whose network has an address, or else of the link from whose address
 // the route leaves by its own interface. A closed link keeps its network until the links are changed. ok is
 // false unless there is exactly one such link. A socket with one link always returns that link. With several, LinkTo
-// can wait for the kernel, for example while a card is reset, so call it beside the loop.
+// can wait for the kernel, for example while a NIC is reset, so call it beside the loop.
 func (s *Socket) LinkTo(to netip.Addr) (link int, ok bool) {
 	if l, ok := s.several(); ok {
 		return l.linkTo(to.Unmap())

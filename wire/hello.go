@@ -12,8 +12,8 @@ type Hello struct {
 	// Lists has a byte for each member, ascending by id. Bit i is set if the sender receives well
 	// from that member's link i. 0 asks the member to use all its links. Lists aliases the datagram.
 	//
-	// A single byte marks a directed Hello, which tests whether unicast and trains reach one member. Its
-	// Number is twice that of the Hellos sent with it, plus 1 if it is sent in a train.
+	// A single byte marks a directed Hello, which tests whether unicast and GSO batches reach one member. Its
+	// Number is twice that of the Hellos sent with it, plus 1 if it is sent in a GSO batch.
 	Lists   []byte
 	Padding int // number of zero bytes at the end of the datagram, which test whether the link carries long datagrams
 }
