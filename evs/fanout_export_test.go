@@ -18,3 +18,9 @@ func (p *Processor) FanoutCounts(g Group) (active, groups, steps int) {
 	})
 	return active, groups, steps
 }
+
+// BusyHandles returns the number of handles that each periodic check visits.
+func (p *Processor) BusyHandles() (n int) {
+	p.InLoop(func() { n = len(p.fanout.busy) })
+	return n
+}
