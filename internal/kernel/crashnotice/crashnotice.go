@@ -8,6 +8,8 @@
 //   - The queue of the socket pair has the latest Notice, with copies of the UDP sockets. The parent replaces that
 //     message itself, and the child reads it only after the parent's death. So the parent never waits for the child,
 //     and the child does not run until it is needed.
+//
+// The child thus learns of the crash sooner than ICMP or the end of a TCP connection could tell it.
 package crashnotice
 
 import (

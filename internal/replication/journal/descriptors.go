@@ -8,6 +8,9 @@ import (
 // Each start begins a log file, so a log can consist of more short files than a process may open. Entries and the
 // reclaimer, which keep files open beyond their removal, therefore do that for only a few short ones. The reclaimer
 // frees the others at once, and Entries copy them to memory.
+//
+// Opening them one at a time instead would let a compaction remove one during a backup. Merging them by a snapshot
+// would not help a replica that crashes before it finishes one.
 const (
 	maxShortFiles  = 16
 	shortFileBytes = 4 << 20
