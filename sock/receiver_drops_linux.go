@@ -8,7 +8,7 @@ import (
 
 // The kernel counts the datagrams that it drops at a socket (SO_RXQ_OVFL,
 // SO_MEMINFO), but not why: the receive buffer was full, the checksum was wrong,
-// or a filter of the system refused them. Only the counters of the network
+// or a filter refused them. Only the counters of the network
 // namespace tell these apart, and all its sockets share them.
 
 // drops attributes the packets that the kernel has dropped at UDP sockets to
@@ -16,20 +16,28 @@ import (
 type drops struct {
 	overruns uint64 // packets dropped at all UDP sockets together that are attributed to a full receive buffer; without /proc, all drops
 	damaged  uint64 // packets that the kernel dropped because their UDP checksum was wrong
+	refused  uint64 // packets that no counter of the namespace has explained, such as those of an IPv6 group on another interface
 
 	counters int              // descriptor of the /proc file with the namespace's UDP counters; -1 = none
 	known    uint64           // packets that all UDP sockets together had lost when drops were last attributed to their causes
+	earlier  uint64           // the value of known before that
 	last     udpstat.Counters // the network namespace's UDP counters when drops were last attributed to their causes
 	settled  bool             // whether the last reading of the drop counters found no new drop and explained no old one, so that another is useless
 	next     time.Time        // earliest time at which drops are attributed to causes again, since reading the counters in /proc is slow
 }
 
 // undecided returns how many of the lost packets have no reason yet.
-func (d *drops) undecided(lost uint64) uint64 { return lost - min(lost, d.overruns+d.damaged) }
+func (d *drops) undecided(lost uint64) uint64 {
+	return lost - min(lost, d.overruns+d.damaged+d.refused)
+}
 
 // classify finds the causes of the drops since its last call. lost is the total number of
 // drops, and must have been read after the namespace's counters in now.
 func (d *drops) classify(lost uint64, now udpstat.Counters) {
+	// If drops that two readings have not explained stayed undecided, later overruns of other sockets would be
+	// attributed to them.
+	d.refused += d.undecided(d.earlier)
+	d.earlier = d.known
 	before := d.undecided(lost)
 	d.overruns += min(d.undecided(lost), now.BufferErrors-d.last.BufferErrors)
 	d.damaged += min(d.undecided(lost), now.ChecksumErrors-d.last.ChecksumErrors)

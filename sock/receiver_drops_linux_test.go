@@ -99,6 +99,17 @@ func TestDivideDrops(t *testing.T) {
 	}
 }
 
+func TestFilteredPacketsDoNotBecomeOverrunsLater(t *testing.T) {
+	var d drops
+	for _, lost := range []uint64{100, 200, 200} { // the filter drops these, and no buffer is full
+		d.classify(lost, udpstat.Counters{})
+	}
+	d.classify(203, udpstat.Counters{BufferErrors: 1000}) // the buffers of this socket and of others overflow
+	if d.overruns != 3 {
+		t.Errorf("%d overruns, want 3", d.overruns)
+	}
+}
+
 // Without the counters of the kernel, each drop is an overrun.
 func TestDropsWithoutCounters(t *testing.T) {
 	l := newLab(t, 1)
