@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -64,6 +65,9 @@ var differences = map[string]func(m mismatch) bool{
 	"A quorum device has a line `votes`": func(m mismatch) bool {
 		return strings.Contains(m.warnings, "votes from its start") && m.ours.expected > m.theirs.expected
 	},
+	"A quorum device has several `votes`": func(m mismatch) bool {
+		return m.hasStrongDevice() && m.ours.expected > m.theirs.expected
+	},
 	"`master_wins`": func(m mismatch) bool {
 		return m.quorateWithFewVotes() && m.theirs.has("VM")
 	},
@@ -97,6 +101,14 @@ var differences = map[string]func(m mismatch) bool{
 		return (m.verb() == "reload" && 2*was.total <= was.expected || m.lowersVotes()) &&
 			(m.ours.votes < m.theirs.votes || m.ours.deviceVotes < m.theirs.deviceVotes)
 	},
+}
+
+// hasStrongDevice reports whether some file has given the quorum device more than one vote, without wait_for_all.
+func (m mismatch) hasStrongDevice() bool {
+	severalVotes := regexp.MustCompile(`device=[2-9]`)
+	return slices.ContainsFunc(m.steps, func(s step) bool {
+		return severalVotes.MatchString(s.text) && !strings.Contains(s.text, "wait_for_all=1")
+	})
 }
 
 // lowersVotes reports whether a reload has given some host fewer votes than an earlier file.
