@@ -22,6 +22,7 @@ const idBytes = 4
 // message is the record of an attempt to send.
 type message struct {
 	from      *program
+	goroutine int // as in burst
 	guarantee evs.Guarantee
 	groups    []evs.Group
 	content   content
@@ -34,6 +35,7 @@ type message struct {
 // burst says what a program sends in one go.
 type burst struct {
 	rand       *rand.Rand
+	goroutine  int   // tells apart the goroutines that send with one handle at the same time
 	count      int   // it ends after so many messages
 	bytes      int   // or after so many bytes
 	sizes      []int // lengths of the messages, of which each is random up to that or exact
@@ -48,9 +50,11 @@ type burst struct {
 // is closed.
 const burstBytes = 500_000
 
+var allGuarantees = []evs.Guarantee{evs.Unordered, evs.FIFO, evs.Agreed, evs.Safe}
+
 func drawBurst(r *rand.Rand, shared *evs.Config) burst {
 	longest := shared.Limits.MaxMessageBytes
-	all := []evs.Guarantee{evs.Unordered, evs.FIFO, evs.Agreed, evs.Safe}
+	all := allGuarantees
 	mostly := func(g evs.Guarantee, n int) []evs.Guarantee {
 		return append(slices.Repeat([]evs.Guarantee{g}, n), all...)
 	}
@@ -188,10 +192,27 @@ func (g *program) drawWay(b *burst, size int) sendWay {
 	return pick(b.rand, byZeroCopy, byConfirmed, byGroups, byGroups, byTryGroups)
 }
 
-// sendOne sends a message in a random way, as a gather list.
+// sendOne sends a message in a random way.
 func (g *program) sendOne(b *burst, to []evs.Group, size int) error {
-	r, way := b.rand, g.drawWay(b, size)
-	m := &message{from: g, guarantee: pick(r, b.guarantees...), groups: to}
+	d := g.newDraft(b, g.drawWay(b, size), to, size)
+	if err := g.retry(b.rand, func(ctx context.Context) error { return g.mcast(ctx, d) }); err != nil {
+		return err
+	}
+	g.noteAccepted(d)
+	return nil
+}
+
+// draft is a message with all that a call needs to send it.
+type draft struct {
+	*message
+	way     sendWay
+	payload []byte
+	parts   [][]byte // the payload as a gather list
+}
+
+func (g *program) newDraft(b *burst, way sendWay, to []evs.Group, size int) draft {
+	r := b.rand
+	m := &message{from: g, goroutine: b.goroutine, guarantee: pick(r, b.guarantees...), groups: to}
 	id, payload := g.w.register(m), b.drawPayload(size)
 	if size >= idBytes {
 		le.PutUint32(payload, id)
@@ -207,23 +228,27 @@ func (g *program) sendOne(b *burst, to []evs.Group, size int) error {
 	cut := r.IntN(size + 1)
 	parts := pick(r, [][]byte{payload}, [][]byte{payload[:cut], payload[cut:]}, [][]byte{payload[:cut/64], nil, payload[cut/64:]})
 	m.content = contentOf(parts, m.groups)
-	if err := g.retry(r, func(ctx context.Context) error { return g.mcast(ctx, way, m, parts) }); err != nil {
-		return err
-	}
-	m.accepted = true
-	g.sent = append(g.sent, m)
-	if way == byZeroCopy {
-		g.beginLoan(m.number, payload)
+	return draft{message: m, way: way, payload: payload, parts: parts}
+}
+
+// noteAccepted records that a call has sent a message.
+func (g *program) noteAccepted(d draft) {
+	d.accepted = true
+	g.mu.Lock()
+	g.sent = append(g.sent, d.message)
+	g.mu.Unlock()
+	if d.way == byZeroCopy {
+		g.beginLoan(d.number, d.payload)
 	} else {
-		clear(payload) // The caller may use its memory again.
+		clear(d.payload) // The caller may use its memory again.
 	}
-	return nil
 }
 
 // mcast makes one attempt to send a message.
-func (g *program) mcast(ctx context.Context, way sendWay, m *message, parts [][]byte) (err error) {
+func (g *program) mcast(ctx context.Context, d draft) (err error) {
+	m, parts := d.message, d.parts
 	m.at = g.w.clock.Add(1)
-	switch way {
+	switch d.way {
 	case byZeroCopy:
 		m.number, err = g.h.McastZeroCopy(ctx, m.guarantee, m.groups, parts)
 	case byConfirmed:

@@ -1,0 +1,172 @@
+package programs
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/testkit/testenv"
+)
+
+// server is the part of a program that answers messages. After ErrWouldBlock it drops the reply and goes on receiving.
+type server struct {
+	serverPlan
+	in, out *program // whose handles receive and send; mostly they are the same
+	inLoop  burst    // how the receiving goroutine sends, if there are no workers
+	jobs    chan int // lengths of the requests that wait for a worker
+
+	mu       sync.Mutex
+	sent     int       // bytes of the replies that were accepted
+	endedAt  time.Time // when the last call returned
+	refusals []refusal
+}
+
+// serverPlan says what a server does.
+type serverPlan struct {
+	from, to    evs.Group
+	ratio       float64       // bytes of the replies for each byte of a request
+	budget      int           // bytes of replies after which it only receives
+	work        time.Duration // time that it needs for each 50 kB of requests
+	workers     int           // 0 if the receiving goroutine sends
+	otherHandle bool          // whether the workers send with another handle than the one that receives
+}
+
+// refusal is a call that has returned ErrWouldBlock.
+type refusal struct {
+	began, ended time.Time
+	at           int64 // logical time of its end
+}
+
+// openServer opens a server at a host that runs, while nothing is on its way.
+func (w *world) openServer(at *host, plan serverPlan, replies burst) *server {
+	r := w.rand
+	o := drawOptions(r)
+	if plan.otherHandle {
+		o.WhenFull = evs.OverflowDisconnect // Otherwise the workers wait for their own reader, as the manual warns.
+	}
+	if o.WhenFull == evs.OverflowDisconnect && !oneIn(r, 4) {
+		o.QueueBytes = 0 // A short queue ends the server early.
+	}
+	how := habits{
+		way:   pick(r, byEvents, byEvents, byReceive, byReceive, byTryReceive, byPoll), // A callback of Serve cannot wait.
+		batch: pick(r, 1, 7, 300),
+		sleep: pick(r, 0, 0, 5*ms, longestSleep),
+	}
+	s := &server{serverPlan: plan, in: w.openIdle(at, o, how, plan.from), inLoop: replies, jobs: make(chan int, pick(r, 0, 8, 64))}
+	s.in.server = s
+	s.out = s.in
+	if plan.otherHandle {
+		s.out = w.openSender(at)
+	}
+	for i := range plan.workers {
+		b := replies
+		b.rand = fork(r)
+		b.goroutine = i + 1
+		w.tasks.Go(func() {
+			for size := range s.jobs {
+				s.answer(&b, size)
+			}
+		})
+	}
+	w.tasks.Go(func() {
+		s.in.receiveAll()
+		close(s.jobs)
+	})
+	return s
+}
+
+// openIdle opens a handle at a host that runs, while nothing is on its way. The caller lets it receive.
+func (w *world) openIdle(at *host, o evs.HandleOptions, how habits, join ...evs.Group) *program {
+	g := w.newProgram(at, o, how)
+	g.openedAt = w.clock.Add(1)
+	at.programs = append(at.programs, g)
+	testenv.Must(w.t, g.join(w.ctx, join))
+	return g
+}
+
+// openSender opens a handle that joins no group, and promptly receives its other events.
+func (w *world) openSender(at *host) *program {
+	g := w.openIdle(at, evs.HandleOptions{}, habits{way: byReceive, batch: 64})
+	w.tasks.Go(g.receiveAll)
+	return g
+}
+
+// take answers a message if it is a request, or passes it to a worker. The receiving goroutine calls it.
+func (s *server) take(e *evs.Event) {
+	if e.Kind != evs.Deliver || !slices.Contains(e.Groups(), s.from) {
+		return
+	}
+	size := 0
+	for _, part := range e.AppendParts(nil) {
+		size += len(part)
+	}
+	s.in.w.unfinished.Add(1)
+	if s.workers == 0 {
+		s.answer(&s.inLoop, size)
+	} else {
+		s.jobs <- size
+	}
+}
+
+// answer sends the replies to a request of a size.
+func (s *server) answer(b *burst, size int) {
+	g := s.out
+	defer g.w.unfinished.Add(-1)
+	if s.work > 0 && b.rand.IntN(50_000) < size {
+		time.Sleep(s.work)
+	}
+	for rest := int(float64(size) * s.ratio); rest > 0 && s.hasBudget(); {
+		n := max(min(rest, g.h.MaxMessageBytes()), idBytes)
+		rest -= n
+		way := pick(b.rand, byGroups, byGroups, byConfirmed, byZeroCopy)
+		d := g.newDraft(b, way, []evs.Group{s.to}, n)
+		if !s.call(n, func() error { return g.mcast(g.w.ctx, d) }) {
+			return
+		}
+		g.noteAccepted(d)
+	}
+	if oneIn(b.rand, 100) {
+		s.call(0, func() error { return g.h.Flush(g.w.ctx) })
+	}
+}
+
+func (s *server) hasBudget() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sent < s.budget
+}
+
+// call makes a call that sends so many bytes, records its result, and reports whether it has succeeded.
+func (s *server) call(bytes int, f func() error) bool {
+	w, began := s.out.w, time.Now()
+	err := f()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.endedAt = time.Now()
+	switch {
+	case err == nil:
+		s.sent += bytes
+	case errors.Is(err, evs.ErrWouldBlock):
+		s.refusals = append(s.refusals, refusal{began: began, ended: s.endedAt, at: w.clock.Add(1)})
+	case !s.out.mayEndWith(err):
+		w.fault("%v: a reply: %v", s, err)
+	}
+	return err == nil
+}
+
+func (s *server) String() string {
+	return fmt.Sprintf("the server with %d workers, a ratio of %v and %v", s.workers, s.ratio, s.in)
+}
+
+// drawReplies draws the form of a server's replies.
+func drawReplies(r *rand.Rand) burst {
+	return burst{
+		rand:       fork(r),
+		guarantees: pick(r, []evs.Guarantee{evs.Agreed}, []evs.Guarantee{evs.Agreed}, []evs.Guarantee{evs.FIFO}, allGuarantees),
+		noise:      pick(r, 4, 256, 256, 256),
+	}
+}
