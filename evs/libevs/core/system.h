@@ -29,6 +29,21 @@ bool reserve(struct buffer *b, size_t cap); /* grows b to at least cap bytes; fa
 static inline int disable_cancellation(void) { int state; pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state); return state; }
 static inline void restore_cancellation(const int *state) { pthread_setcancelstate(*state, NULL); }
 
+/*
+ * ON_CANCELLATION makes up for the attribute cleanup where a cancellation skips it: glibc unwinds
+ * the stack of a cancelled thread, but musl does not. With musl, f(arg) is called if the thread is
+ * cancelled before the end of the block. The macro uses the functions behind pthread_cleanup_push
+ * and pthread_cleanup_pop, with which a return or a C++ exception would leave f registered.
+ */
+#ifdef __GLIBC__
+#define ON_CANCELLATION(f, arg) (void)(f)
+#else
+#define ON_CANCELLATION(f, arg) \
+	struct __ptcb cancel_handler __attribute__((cleanup(pop_cancel_handler))); \
+	_pthread_cleanup_push(&cancel_handler, f, arg)
+static inline void pop_cancel_handler(struct __ptcb *handler) { _pthread_cleanup_pop(handler, 0); }
+#endif
+
 int64_t now_ms(void); /* a monotonic clock */
 
 /* is_new_tick reports whether the kernel's timer has ticked since *last, and updates it. A tick has 1 to 10 ms. */

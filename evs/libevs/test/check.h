@@ -173,6 +173,17 @@ static inline int readable(int fd)
 	return poll(&p, 1, 0) == 1;
 }
 
+/* Returns the number of open descriptors. */
+static inline unsigned long fds(void)
+{
+	unsigned long n = 0;
+	for (int i = 0; i < 1024; i++) {
+		struct pollfd p = {i, 0, 0};
+		n += poll(&p, 1, 0) >= 0 && !(p.revents & POLLNVAL);
+	}
+	return n;
+}
+
 static inline int descriptor(evs_handle_t h)
 {
 	int fd = -1;

@@ -2,6 +2,7 @@
 #define _GNU_SOURCE /* for fopencookie */
 #include "check.h"
 
+#include <semaphore.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <sys/time.h>
@@ -265,6 +266,55 @@ __attribute__((unused)) static void busy_dispatch_is_cancelled(void)
 	IS(dispatched_despite_cancellation(CS_DISPATCH_BLOCKING, 0), 1);
 	IS(dispatched_despite_cancellation(CS_DISPATCH_ONE, 0), 1);
 	IS(dispatched_despite_cancellation((cs_dispatch_flags_t)0, 60000), 1);
+}
+
+/* The thread is cancelled inside this callback. */
+static void cancelled_inside(hdb_handle_t h, unsigned int node, const void *msg, size_t len)
+{
+	cancelling(h, node, msg, len);
+	pthread_testcancel();
+}
+
+static sem_t delivered;
+
+static void posting(hdb_handle_t h, unsigned int node, const void *msg, size_t len)
+{
+	on_message(h, node, msg, len);
+	IS(sem_post(&delivered), 0);
+}
+
+/* Finalizes a handle whose dispatch was cancelled at its first message: by the callback, or after posting by this thread. */
+static void cancel_and_finalize(evs_callbacks_t callbacks)
+{
+	struct backlog b = {.mode = CS_DISPATCH_BLOCKING};
+	struct evs_group g = group("a");
+	pthread_t t;
+	void *result;
+	OK(evs_initialize(&b.h, &callbacks));
+	OK(evs_context_set(b.h, &b.seen));
+	OK(evs_join(b.h, &g, 1));
+	send_joined(b.h, "x", 1);
+	IS(pthread_create(&t, NULL, dispatch_backlog, &b), 0);
+	if (callbacks.evs_deliver_fn == posting) {
+		IS(sem_wait(&delivered), 0);
+		usleep(10000); /* The thread most likely waits now. If not, it is cancelled just before. */
+		IS(pthread_cancel(t), 0);
+	}
+	pthread_join(t, &result);
+	CHECK(result == PTHREAD_CANCELED);
+	OK(evs_finalize(b.h));
+}
+
+/* A dispatch is cancelled while it waits, between two events, and in a callback. */
+__attribute__((unused)) static void cancelled_dispatch_leaks_no_descriptors(void)
+{
+	const evs_callbacks_t ways[] = {{posting, NULL}, {cancelling, NULL}, {cancelled_inside, NULL}};
+	IS(sem_init(&delivered, 0, 0), 0);
+	unsigned long before = fds();
+	for (size_t i = 0; i < sizeof ways / sizeof *ways; i++) {
+		cancel_and_finalize(ways[i]);
+		IS(fds(), before);
+	}
 }
 
 /* Programs make these calls while they hold a mutex. */
@@ -570,6 +620,7 @@ int main(int argc, char **argv)
 		{"finalize_wakes_poller", finalize_wakes_poller}, {"finalize_once", finalize_once},
 #ifndef __SANITIZE_ADDRESS__ /* it does not support the unwinding of a cancelled thread */
 		{"cancelled", cancelled}, {"busy_dispatch_is_cancelled", busy_dispatch_is_cancelled},
+		{"cancelled_dispatch_leaks_no_descriptors", cancelled_dispatch_leaks_no_descriptors},
 #endif
 		{"nonblocking_dispatch_is_not_cancelled", nonblocking_dispatch_is_not_cancelled},
 		{"exit_leaves_handles_usable", exit_leaves_handles_usable}, {"exit_closes_no_descriptors", exit_closes_no_descriptors},
