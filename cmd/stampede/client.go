@@ -32,6 +32,7 @@ var (
 	restartTimeout    = 3 * time.Second  // for a daemon to say with which settings it was started
 	heardTimeout      = 2 * time.Second  // for a daemon to say whom it hears
 	logTimeout        = time.Second      // for the last lines of a daemon's log to be written
+	backlogGrace      = time.Second      // for recv and monitor to print waiting events after a signal or the timeout
 )
 
 // maxSocketPath is the longest path in sockaddr_un, unix(7).

@@ -24,12 +24,18 @@ import (
 // that no busy machine exceeds them.
 const asProgram = "TEST_AS_STAMPEDE"
 
+// withoutGrace names the variable that sets the program's backlogGrace to 0.
+const withoutGrace = "TEST_WITHOUT_GRACE"
+
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) == "1" {
 		for _, limit := range []*time.Duration{
-			&connectTimeout, &waitTimeout, &completionTimeout, &restartTimeout, &heardTimeout, &logTimeout,
+			&connectTimeout, &waitTimeout, &completionTimeout, &restartTimeout, &heardTimeout, &logTimeout, &backlogGrace,
 		} {
 			*limit = 4 * time.Minute
+		}
+		if os.Getenv(withoutGrace) == "1" {
+			backlogGrace = 0
 		}
 		main()
 		return
