@@ -93,7 +93,7 @@ func TestFirstLookFitsOneScreenOnABusyMachine(t *testing.T) {
 			"Stampede 0.6.0", "unencrypted encrypted socket limit", "64 bytes 12,345,678 11,111,111 123,456,789",
 			"1,350 bytes 12,345,678 11,111,111 123,456,789", "80 µs 40 µs", "host 310 ms pause with the optional crash notice 4 ms",
 			"22.0 messages per datagram", "30.0 datagrams per system call when sending, 25.0",
-			"sendmmsg yes, recvmmsg yes, GSO yes, GRO no", "Checked in all 12 runs",
+			"sendmmsg yes, recvmmsg yes, GSO yes, GRO no", "Checked in all 12 runs", "--wide has the other runs",
 		) {
 			if strings.Count(screen, want) != 1 {
 				t.Errorf("%s: %q is not on the screen once:\n%s", name, want, &out)
