@@ -16,7 +16,7 @@ func (s *Scenario) compile() worker.Plan {
 func (s *Scenario) compileWorkload() worker.Workload {
 	w := worker.Workload{
 		Subject: s.engine().subject, Engine: s.Engine,
-		Senders: s.Senders, Clients: s.clients(), Groups: s.groups(), Size: s.Size, Rate: s.Rate,
+		Senders: s.Senders, Clients: s.clients(), Groups: s.groups(), Goroutines: s.Goroutines, Size: s.Size, Rate: s.Rate,
 		Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
 		InParts: s.InParts, ZeroCopy: s.ZeroCopy, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
 		Stream: s.Stream, Gateway: s.hasGateway(), InFlight: s.InFlight, Queries: s.Queries, StateMB: s.Join + s.State,

@@ -532,6 +532,9 @@ func (s Scenario) normal() Scenario {
 	if s.Groups == 1 {
 		s.Groups = 0
 	}
+	if s.Goroutines == 1 {
+		s.Goroutines = 0
+	}
 	if e := s.engine(); e.normalize != nil {
 		e.normalize(&s)
 	}

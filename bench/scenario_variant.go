@@ -44,8 +44,8 @@ func (q *Request) applyLists() error {
 			return fmt.Errorf("%s has two lists", l.Flag)
 		case slices.Contains([]string{"lab", "echo", "engine", "load"}, l.Flag):
 			return fmt.Errorf("%s with a list: such runs are not variants of each other", l.Flag)
-		case l.Flag == "zero-copy" && strings.EqualFold(q.Base.Via, "auto"):
-			q.Base.Via = "receive" // auto would choose Receive with zero-copy, and Serve without
+		case (l.Flag == "zero-copy" || l.Flag == "goroutines") && strings.EqualFold(q.Base.Via, "auto"):
+			q.Base.Via = "receive" // auto would choose Receive for some of the values, and Serve for the others
 		}
 		for _, value := range slices.Backward(l.Values) {
 			if err := q.Base.set(l.Flag, value); err != nil {

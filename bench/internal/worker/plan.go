@@ -19,13 +19,14 @@ type Workload struct {
 	Subject Subject
 	Engine  string // name of the engine, for a service of another module
 
-	Senders   int // hosts that send, starting with host 1
-	Clients   int // programs or callers on each host, at least 1
-	Groups    int // groups that each sender addresses in turn; 0 means 1
-	Size      int // bytes of a message
-	Filler    Filler
-	Guarantee evs.Guarantee
-	Rate      float64 // messages/s of each sender; 0 = a flood
+	Senders    int // hosts that send, starting with host 1
+	Clients    int // programs or callers on each host, at least 1
+	Groups     int // groups that each sender addresses in turn; 0 means 1
+	Goroutines int // goroutines of each client that send a flood through its one handle; 0 means 1
+	Size       int // bytes of a message
+	Filler     Filler
+	Guarantee  evs.Guarantee
+	Rate       float64 // messages/s of each sender; 0 = a flood
 
 	Delivery Delivery
 	InParts  bool // whether long messages are delivered in the parts in which they arrived
