@@ -36,10 +36,11 @@ func Lines(text string) string {
 }
 
 // Wrap breaks text between words into lines of at most width characters, unless a word is longer.
+// A number and its unit count as one word.
 func Wrap(text string, width int) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		line := ""
-		for word := range strings.FieldsSeq(text) {
+		for _, word := range wordsWithUnits(text) {
 			if line != "" && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > width {
 				if !yield(line) {
 					return
@@ -52,6 +53,29 @@ func Wrap(text string, width int) iter.Seq[string] {
 			yield(line)
 		}
 	}
+}
+
+// wordsWithUnits splits text into words, and keeps each unit with the number before it.
+func wordsWithUnits(text string) (words []string) {
+	afterNumber := false
+	for word := range strings.FieldsSeq(text) {
+		if afterNumber && isUnit(strings.TrimRight(word, ".,;:)")) {
+			words[len(words)-1] += " " + word
+		} else {
+			words = append(words, word)
+		}
+		last, _ := utf8.DecodeLastRuneInString(word)
+		afterNumber = unicode.IsDigit(last)
+	}
+	return words
+}
+
+func isUnit(word string) bool {
+	switch word {
+	case "%", "ns", "µs", "ms", "s", "B", "bytes", "kB", "MB", "GB", "KiB", "MiB", "GiB":
+		return true
+	}
+	return strings.HasSuffix(word, "/s")
 }
 
 // Fields applies Line to all strings that v points to, for what has been decoded from JSON.

@@ -90,6 +90,20 @@ func TestWrap(t *testing.T) {
 	}
 }
 
+func TestWrapKeepsANumberWithItsUnit(t *testing.T) {
+	for text, want := range map[string][]string{
+		"used 84 % of":   {"used", "84 % of"},
+		"(at 1.5 µs).":   {"(at", "1.5 µs)."},
+		"at 300 Mbit/s":  {"at", "300 Mbit/s"},
+		"used 84 hosts":  {"used 84", "hosts"},
+		"% in the bytes": {"% in the", "bytes"},
+	} {
+		if got := slices.Collect(Wrap(text, 8)); !slices.Equal(got, want) {
+			t.Errorf("%q: got %q, want %q", text, got, want)
+		}
+	}
+}
+
 // The tests of cmd/stampede show that a terminal is taken for one.
 func TestDevicesAreNoTerminals(t *testing.T) {
 	for _, path := range []string{os.DevNull, "/dev/zero", "printable.go"} {
