@@ -9,6 +9,10 @@ import (
 
 // freshness tells whether the processor's knowledge of the members is younger than the failure timeout. Other
 // goroutines read its atomic fields without a lock, because a loop that hangs may hold any.
+//
+// Processor.Stalled checks on the caller's goroutine, because a watchdog goroutine could hang with the loop. A
+// processor that resumes first reads old datagrams, so its membership counts as unknown for a while. A message to all
+// members would confirm it sooner, but could wait behind the unread events of the program that asks.
 type freshness struct {
 	timeout   atomic.Int64 // failure timeout in force, in ns
 	wanted    atomic.Int64 // argument of the last call of SetFailureTimeout, in ns
