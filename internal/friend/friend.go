@@ -15,3 +15,10 @@ func (a Access[T]) granted() T { return a.value }
 
 // Of returns the value of the Access that owner embeds.
 func Of[T any](owner interface{ granted() T }) T { return owner.granted() }
+
+//lint:ignore U1000 Field calls it through a generic interface.
+func (a *Access[T]) field() *T { return &a.value }
+
+// Field returns the address of the value of the Access that owner embeds. It is for a type without a constructor that
+// could call Grant.
+func Field[T any](owner interface{ field() *T }) *T { return owner.field() }
