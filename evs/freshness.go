@@ -18,10 +18,12 @@ type freshness struct {
 	wanted    atomic.Int64 // argument of the last call of SetFailureTimeout, in ns
 	confirmed atomic.Int64 // time (ns) of the last step at which the configuration was not in doubt; 0 before Start
 	resting   atomic.Bool  // whether the processor sent rare heartbeats at the last step
+	outdated  atomic.Bool  // whether the configuration that programs see has ended, and the next one waits behind a message that is decompressed
 
 	// The loop owns these.
 	stepped    int64 // time (ns) of the last step
 	doubtUntil int64 // time (ns) until which the members are in doubt after a stall
+	stalled    bool  // whether there was a stall since the protocol began its present configuration
 }
 
 func (f *freshness) failureTimeout() time.Duration { return time.Duration(f.timeout.Load()) }
@@ -36,10 +38,11 @@ func (f *freshness) limit() int64 {
 	return timeout
 }
 
-// isStale reports whether the last step at which the members were not in doubt is longer ago than the limit.
+// isStale reports whether the last step at which the members were not in doubt is longer ago than the limit, or
+// programs see a configuration that has ended.
 func (f *freshness) isStale(c *clock) bool {
 	confirmed := f.confirmed.Load()
-	return confirmed != 0 && c.now()-confirmed > f.limit()
+	return f.outdated.Load() || confirmed != 0 && c.now()-confirmed > f.limit()
 }
 
 // noteStep records that the protocol runs. What the loop receives after a stall may have waited in the socket since
@@ -47,6 +50,7 @@ func (f *freshness) isStale(c *clock) bool {
 func (f *freshness) noteStep(now int64, c *core.Core) {
 	if now-f.stepped > f.limit() && len(c.MemberAddresses()) > 0 {
 		f.doubtUntil = now + 2*f.timeout.Load()
+		f.stalled = true
 	}
 	if rests := c.Rests(); rests != f.resting.Load() {
 		f.resting.Store(rests)
@@ -56,8 +60,18 @@ func (f *freshness) noteStep(now int64, c *core.Core) {
 	}
 }
 
-// noteConfiguration ends the doubt after a stall, because a new configuration has begun.
-func (f *freshness) noteConfiguration() {
-	f.doubtUntil = 0
-	f.confirmed.Store(f.stepped)
+// noteBegun records that the protocol has begun a configuration. Programs may see it only much later.
+func (f *freshness) noteBegun() { f.stalled = false }
+
+// noteOutdated records that programs will go on seeing a configuration that has ended, until noteUpToDate.
+func (f *freshness) noteOutdated() { f.outdated.Store(true) }
+
+// noteUpToDate records that programs now see the protocol's present configuration. That ends the doubt after a stall,
+// unless the configuration is older than the stall.
+func (f *freshness) noteUpToDate() {
+	if !f.stalled {
+		f.doubtUntil = 0
+		f.confirmed.Store(f.stepped)
+	}
+	f.outdated.Store(false)
 }
