@@ -41,7 +41,7 @@ func TestHandlesAreOfferedOnlyTheirOwnMessages(t *testing.T) {
 			if len(h.inLoop.burst) != 1 {
 				t.Fatalf("%d handles: the datagrams of one chunk have taken %d items", count, len(h.inLoop.burst))
 			}
-			bytes := len(h.inLoop.burst[0].run.Frames)
+			bytes := len(h.inLoop.burst[0].delivery.Frames)
 			for _, e := range h.inLoop.extents {
 				bytes += len(e.frames())
 			}

@@ -26,8 +26,8 @@ func BenchmarkExpand(b *testing.B) {
 			}
 			sets := []*order.Set{{Keys: []wire.Group{{1}}}}
 			r := reader{items: []item{{
-				run:  order.Delivery{Number: 1, Frames: frames, Sets: sets, OneSet: true},
-				view: &view{members: []Member{{ID: 1}}},
+				delivery: order.Delivery{Number: 1, Frames: frames, Sets: sets, OneSet: true},
+				view:     &view{members: []Member{{ID: 1}}},
 			}}}
 			buf := make([]Event, 32)
 			for b.Loop() {
