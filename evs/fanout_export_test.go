@@ -13,8 +13,8 @@ func (p *Processor) InLoop(f func()) {
 func (p *Processor) FanoutCounts(g Group) (active, groups, steps int) {
 	f := p.fanout
 	p.InLoop(func() {
-		f.index.search([]Group{g}, f.list())
-		active, groups, steps = len(f.active), len(f.index.byGroup), f.index.takeSteps()
+		f.groupIndex.search([]Group{g}, f.list())
+		active, groups, steps = len(f.active), len(f.groupIndex.byGroup), f.groupIndex.takeSteps()
 	})
 	return active, groups, steps
 }

@@ -32,7 +32,7 @@ func TestHandlesAreOfferedOnlyTheirOwnMessages(t *testing.T) {
 				d.Frames = wire.AppendMessage(d.Frames, wire.Agreed, uint16((first+i)%count), 1, 16)
 				d.Frames = append(d.Frames, make([]byte, 16)...)
 			}
-			work += f.offer([]order.Delivery{d}, uint64(1+n))
+			work += f.offer([]order.Delivery{d}, deliveryIndex(1+n))
 		}
 		if work > 2*messages {
 			t.Errorf("%d handles: %d messages have taken %d steps", count, messages, work)
@@ -70,7 +70,7 @@ func TestItemHasOneSenderAndOneChunk(t *testing.T) {
 	} {
 		c.d.Frames = frames
 		before := len(h.inLoop.burst)
-		h.addSpan(&c.d, &span{end: len(frames)}, nil, uint64(1+i))
+		h.addSpan(&c.d, &span{end: len(frames)}, nil, deliveryIndex(1+i))
 		if got := len(h.inLoop.burst) > before; got != c.newItem {
 			t.Errorf("delivery %d begins an item: %v, want %v", i, got, c.newItem)
 		}
