@@ -76,3 +76,32 @@ func TestItemHasOneSenderAndOneChunk(t *testing.T) {
 		}
 	}
 }
+
+// This is the example at the top of fanout.go.
+func TestEachQueueIsChargedTheWholeDatagramOnce(t *testing.T) {
+	const frameBytes, bodyBytes = 100, 100 - wire.MessageOverhead
+	a, b, c := Group{'a'}, Group{'b'}, Group{'c'}
+	f := fanoutWith(t, a, b)
+	f.view = &view{members: []Member{{ID: 1}}}
+	f.handles[0].receives.Store(newFilter(false, []Group{a, b}))
+	f.changed.add(f.handles[0])
+	d := order.Delivery{Number: 1, Chunk: new(batch.Chunk)}
+	for _, g := range []Group{a, b, c} {
+		d.Sets = append(d.Sets, &order.Set{Keys: []wire.Group{wire.Group(g)}})
+	}
+	for _, set := range []uint16{0, 0, 1, 2, 1} {
+		d.Frames = wire.AppendMessage(d.Frames, wire.Agreed, set, 1, bodyBytes)
+		d.Frames = append(d.Frames, make([]byte, bodyBytes)...)
+	}
+	for datagrams := 1; datagrams <= 2; datagrams++ { // The second one shares the chunk, and so the item.
+		f.offer([]order.Delivery{d}, deliveryIndex(datagrams))
+		for k, messages := range []int{3, 1} {
+			side := &f.handles[k].inLoop
+			it := side.lastItem()
+			if len(side.burst) != 1 || it.ownBytes() != messages*frameBytes || int(it.extents) != 2*datagrams-1 || it.size() != datagrams*len(d.Frames) {
+				t.Errorf("after %d datagrams, handle %d has %d items; the last has %d bytes and %d extents, and is charged %d",
+					datagrams, k+1, len(side.burst), it.ownBytes(), it.extents, it.size())
+			}
+		}
+	}
+}
