@@ -1,0 +1,158 @@
+//go:build !exported
+
+package evs_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/testkit/bubble"
+)
+
+const stuckHistory, stuckMessage = 2 << 20, 5000
+
+// inSmallPair runs a test with the handles of two processors that have little memory. Only the first has joined testGroup.
+func inSmallPair(t *testing.T, test func(t *testing.T, h, other *evs.Handle)) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		cs := configs(t, 2, multicast)
+		for i := range cs {
+			cs[i].Limits = evs.Limits{HistoryBytes: stuckHistory, SendQueueBytes: 1 << 18, MaxMessageBytes: 1 << 14}
+		}
+		ps := open(t, cs)
+		test(t, newHandle(t, ps[0], testGroup), newHandle(t, ps[1]))
+	})
+}
+
+// sendUntilStuck floods a group until ErrWouldBlock, and returns the bytes that were accepted.
+func sendUntilStuck(t *testing.T, h *evs.Handle, to evs.Group) (bytes int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	for body := make([]byte, stuckMessage); bytes < 10*stuckHistory; bytes += len(body) {
+		if err := h.McastGroups(ctx, evs.Agreed, []evs.Group{to}, body); err == evs.ErrWouldBlock {
+			return bytes
+		} else if err != nil {
+			t.Errorf("after %d bytes: %v", bytes, err)
+			return bytes
+		}
+	}
+	t.Errorf("%d bytes were accepted", bytes)
+	return bytes
+}
+
+// fillToTheBound makes h receive one message after each ErrWouldBlock, until that earns no more copies. It returns the
+// bytes that were accepted.
+func fillToTheBound(t *testing.T, h *evs.Handle) (bytes int) {
+	t.Helper()
+	for {
+		accepted := sendUntilStuck(t, h, testGroup)
+		bytes += accepted
+		if accepted == 0 || bytes > 8*stuckHistory {
+			return bytes
+		}
+		collect(t, h, 1)
+	}
+}
+
+func TestEachFurtherCopyNeedsAReceivedEvent(t *testing.T) {
+	inSmallPair(t, func(t *testing.T, h, _ *evs.Handle) {
+		if bytes := sendUntilStuck(t, h, testGroup); bytes > stuckHistory {
+			t.Errorf("%d bytes wait for a handle that has received nothing", bytes)
+		}
+		for range 5 {
+			if bytes := sendUntilStuck(t, h, testGroup); bytes > 0 {
+				t.Errorf("a retry without receiving has added %d bytes", bytes)
+			}
+		}
+		collect(t, h, 1)
+		if sendUntilStuck(t, h, testGroup) == 0 {
+			t.Error("a received event has earned no copy")
+		}
+	})
+}
+
+func TestCopiesEndAndThenTheErrorComesAtOnce(t *testing.T) {
+	inSmallPair(t, func(t *testing.T, h, _ *evs.Handle) {
+		bytes := fillToTheBound(t, h)
+		if bytes < 3*stuckHistory || bytes > 5*stuckHistory {
+			t.Errorf("copies end at %d bytes, want about %d", bytes, 4*stuckHistory)
+		}
+		began := time.Now()
+		collect(t, h, 1)
+		if sendUntilStuck(t, h, testGroup) > 0 || time.Since(began) > 0 {
+			t.Errorf("the next error took %v of simulated time", time.Since(began))
+		}
+		collect(t, h, 1)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		if err := sendBlocking(ended, h, make([]byte, stuckMessage)); err != context.Canceled {
+			t.Errorf("with an ended context: %v", err)
+		}
+		collect(t, h, bytes/stuckMessage-100)
+		must(t, sendBlocking(t.Context(), h, make([]byte, stuckMessage)))
+	})
+}
+
+func TestFlushInTheReceivingLoopSurvivesABurst(t *testing.T) {
+	inSmallPair(t, func(t *testing.T, h, other *evs.Handle) {
+		const requests = 2 * stuckHistory / stuckMessage
+		var requester sync.WaitGroup
+		defer requester.Wait()
+		requester.Go(func() {
+			for body, n := make([]byte, stuckMessage), 0; n < requests && sendBlocking(t.Context(), other, body) == nil; n++ {
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		for i := range requests {
+			collect(t, h, 1)
+			must(t, h.McastGroups(t.Context(), evs.Agreed, []evs.Group{{'x'}}, make([]byte, 3*stuckMessage)))
+			if i%8 == 0 {
+				must(t, h.Flush(t.Context()))
+			}
+		}
+	})
+}
+
+func TestProgramsThatBothSendFirstGetErrWouldBlock(t *testing.T) {
+	inSmallPair(t, func(t *testing.T, h, other *evs.Handle) {
+		must(t, other.Join(t.Context(), evs.Group{'x'}))
+		var both sync.WaitGroup
+		both.Go(func() { sendUntilStuck(t, h, evs.Group{'x'}) })
+		both.Go(func() { sendUntilStuck(t, other, testGroup) })
+		both.Wait()
+	})
+}
+
+// A reader on another goroutine does not wait for the sends of its handle, so one pause must not lift its backpressure for good.
+func TestSlowReaderThatHasPausedKeepsAShortBacklog(t *testing.T) {
+	for _, gap := range []time.Duration{time.Millisecond, 15 * time.Millisecond, 60 * time.Millisecond} {
+		t.Run(gap.String(), func(t *testing.T) {
+			inSmallPair(t, func(t *testing.T, h, _ *evs.Handle) {
+				var sent atomic.Int64
+				floodFrom(t, h, func(ctx context.Context, h *evs.Handle, body []byte) error {
+					err := sendBlocking(ctx, h, body)
+					if err == nil {
+						sent.Add(int64(len(body)))
+					} else if errors.Is(err, evs.ErrWouldBlock) {
+						return nil
+					}
+					return err
+				}, stuckMessage)
+				time.Sleep(time.Second)
+				for i := range 200 {
+					collect(t, h, 1)
+					time.Sleep(gap)
+					if waiting := sent.Load() - int64(i*stuckMessage); waiting > 3*stuckHistory/2 {
+						t.Fatalf("%d bytes wait after %d messages", waiting, i)
+					}
+				}
+			})
+		})
+	}
+}
