@@ -156,3 +156,25 @@ func TestSlowReaderThatHasPausedKeepsAShortBacklog(t *testing.T) {
 		})
 	}
 }
+
+func TestProgramWithNothingToReceiveWaitsForAnotherOne(t *testing.T) {
+	inSmallPair(t, func(t *testing.T, h, other *evs.Handle) {
+		must(t, other.Join(t.Context(), evs.Group{'x'})) // It never receives.
+		must(t, sendBlocking(t.Context(), h, make([]byte, stuckMessage)))
+		collect(t, h, sendUntilStuck(t, h, testGroup)/stuckMessage/2)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		buf := make([]evs.Event, stuckHistory/stuckMessage)
+		for body := make([]byte, stuckMessage); ; {
+			err := h.McastGroups(ctx, evs.Agreed, []evs.Group{{'x'}}, body)
+			if err == context.DeadlineExceeded {
+				return
+			}
+			if err != nil {
+				if n, _ := h.TryReceive(buf); n == 0 {
+					t.Fatalf("no event waits, but the send returns: %v", err)
+				}
+			}
+		}
+	})
+}
