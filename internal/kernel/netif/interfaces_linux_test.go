@@ -47,3 +47,18 @@ func FuzzParseAddress(f *testing.F) {
 		}
 	})
 }
+
+// A bridge stands in for a VRF, which many kernels lack.
+func TestOnlyAnExistingIndependentInterfaceLacksAMaster(t *testing.T) {
+	testenv.Namespace(t, "ip link add top type bridge", "ip link add va master top type veth peer name vb")
+	for name, want := range map[string]bool{"top": true, "va": false, "vb": true} {
+		ifi, err := ByName(name)
+		testenv.Must(t, err)
+		if got := LacksMaster(ifi.Index); got != want {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+	}
+	if LacksMaster(9999) {
+		t.Error("an unknown interface lacks a master")
+	}
+}
