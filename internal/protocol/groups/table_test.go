@@ -131,7 +131,7 @@ func checkRosters(t *testing.T, table *Table) {
 // BenchmarkNewHost measures how long a new host takes to learn the groups of a cluster. It sends no heartbeat meanwhile,
 // so the result sets the limit in docs/tuning.md.
 func BenchmarkNewHost(b *testing.B) {
-	for _, processors := range []int{10, 25, 50} {
+	for _, processors := range []int{10, 20, 40} {
 		b.Run(fmt.Sprintf("groups=%d", processors*10_000), func(b *testing.B) {
 			members, profiles := crowd(processors, 1000, false)
 			for b.Loop() {
