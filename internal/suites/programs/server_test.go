@@ -12,7 +12,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// server is the part of a program that answers messages. After ErrWouldBlock it drops the reply and goes on receiving.
+// server is the part of a program that answers messages. After ErrWouldBlock it drops its replies until it has received again.
 type server struct {
 	serverPlan
 	in, out *program // whose handles receive and send; mostly they are the same
@@ -22,7 +22,12 @@ type server struct {
 	mu       sync.Mutex
 	sent     int       // bytes of the replies that were accepted
 	endedAt  time.Time // when the last call returned
-	refusals []refusal
+	refusals []call    // calls that have returned ErrWouldBlock
+	uncopied []call    // stuck calls that get no copy, because the server may have had one since it last received
+
+	// These fields describe the calls since the last receiving call.
+	hasWaited  bool // whether one has waited long enough to cause a copy
+	wasRefused bool
 }
 
 // serverPlan says what a server does.
@@ -35,11 +40,15 @@ type serverPlan struct {
 	otherHandle bool          // whether the workers send with another handle than the one that receives
 }
 
-// refusal is a call that has returned ErrWouldBlock.
-type refusal struct {
+// call is the record of a call to send or flush.
+type call struct {
 	began, ended time.Time
 	at           int64 // logical time of its end
 }
+
+func (c call) took() time.Duration { return c.ended.Sub(c.began) }
+
+func (c call) overlaps(o call) bool { return !c.began.After(o.ended) && !o.began.After(c.ended) }
 
 // openServer opens a server at a host that runs, while nothing is on its way.
 func (w *world) openServer(at *host, plan serverPlan, replies burst) *server {
@@ -95,6 +104,14 @@ func (w *world) openSender(at *host) *program {
 	return g
 }
 
+// noteReceived notes that a receiving call has returned events.
+func (s *server) noteReceived() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasWaited = false
+	s.wasRefused = false
+}
+
 // take answers a message if it is a request, or passes it to a worker. The receiving goroutine calls it.
 func (s *server) take(e *evs.Event) {
 	if e.Kind != evs.Deliver || !slices.Contains(e.Groups(), s.from) {
@@ -119,7 +136,7 @@ func (s *server) answer(b *burst, size int) {
 	if s.work > 0 && b.rand.IntN(50_000) < size {
 		time.Sleep(s.work)
 	}
-	for rest := int(float64(size) * s.ratio); rest > 0 && s.hasBudget(); {
+	for rest := int(float64(size) * s.ratio); rest > 0 && s.maySend(); {
 		n := max(min(rest, g.h.MaxMessageBytes()), idBytes)
 		rest -= n
 		way := pick(b.rand, byGroups, byGroups, byConfirmed, byZeroCopy)
@@ -129,29 +146,40 @@ func (s *server) answer(b *burst, size int) {
 		}
 		g.noteAccepted(d)
 	}
-	if oneIn(b.rand, 100) {
+	if oneIn(b.rand, 100) && s.maySend() {
 		s.call(0, func() error { return g.h.Flush(g.w.ctx) })
 	}
 }
 
-func (s *server) hasBudget() bool {
+func (s *server) maySend() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sent < s.budget
+	return s.sent < s.budget && !s.wasRefused
 }
 
 // call makes a call that sends so many bytes, records its result, and reports whether it has succeeded.
 func (s *server) call(bytes int, f func() error) bool {
-	w, began := s.out.w, time.Now()
+	w := s.out.w
+	s.mu.Lock()
+	hadWaited := s.hasWaited
+	s.mu.Unlock()
+	began := time.Now()
 	err := f()
+	c := call{began: began, ended: time.Now(), at: w.clock.Add(1)}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.endedAt = time.Now()
+	s.endedAt = c.ended
+	s.hasWaited = s.hasWaited || c.took() >= shortStuckTimeout
+	if hadWaited && c.took() >= stuckTimeout {
+		s.uncopied = append(s.uncopied, c)
+	}
 	switch {
 	case err == nil:
 		s.sent += bytes
 	case errors.Is(err, evs.ErrWouldBlock):
-		s.refusals = append(s.refusals, refusal{began: began, ended: s.endedAt, at: w.clock.Add(1)})
+		s.refusals = append(s.refusals, c)
+		s.wasRefused = true
 	case !s.out.mayEndWith(err):
 		w.fault("%v: a reply: %v", s, err)
 	}
@@ -162,8 +190,8 @@ func (s *server) String() string {
 	return fmt.Sprintf("the server with %d workers, a ratio of %v and %v", s.workers, s.ratio, s.in)
 }
 
-// drawReplies draws the form of a server's replies.
-func drawReplies(r *rand.Rand) burst {
+// drawForm draws the guarantees and the contents of messages, and leaves the rest of the burst to the caller.
+func drawForm(r *rand.Rand) burst {
 	return burst{
 		rand:       fork(r),
 		guarantees: pick(r, []evs.Guarantee{evs.Agreed}, []evs.Guarantee{evs.Agreed}, []evs.Guarantee{evs.FIFO}, allGuarantees),
