@@ -12,6 +12,19 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
+// These are the bounds of "Write a server" in docs/promises.md.
+const (
+	// stuckTimeout is how long a call waits for its own program to receive, before the handle's backlog is copied. It
+	// fails with ErrWouldBlock if it then has to wait as long again.
+	stuckTimeout = 200 * ms
+
+	// shortStuckTimeout is the least wait before a copy, for a program that has gone on after the last one.
+	shortStuckTimeout = 10 * ms
+
+	// copiedHistories is the backlog at which those copies end, in units of Limits.HistoryBytes.
+	copiedHistories = 4
+)
+
 // server is the part of a program that answers messages. After ErrWouldBlock it drops its replies until it has received again.
 type server struct {
 	serverPlan
