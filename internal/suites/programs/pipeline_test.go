@@ -1,0 +1,193 @@
+package programs
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+	"stampede/internal/protocol/core"
+	"stampede/internal/testkit/testenv"
+)
+
+// leastBuffer is the smallest retransmission buffer. A sender blocks when a member lags behind it by a whole one.
+var leastBuffer = core.LeastHistory(1)
+
+// Servers answer a burst of requests, whose replies are more than the send queue and the retransmission buffer hold.
+// Other servers may answer the replies, and readers may pause. The network is sound, apart from a little loss.
+func TestRandomProgramsAnswerBursts(t *testing.T) {
+	runSeeds(t, testenv.Seeds(8, 200), func(t *testing.T, c *evstest.Cluster) {
+		w := newWorld(t, c, drawShared(c.Rand, pick(c.Rand, 1, 2, 2, 2, 3, 3, 4)))
+		w.settle()
+		p := w.openPipeline()
+		w.settle()
+		p.run()
+		named := w.end()
+		if !t.Failed() {
+			p.checkRefusals(named)
+			p.checkPace()
+		}
+	})
+}
+
+// pipeline is a chain of servers. Those of stage n answer the messages to groups[n], and reply to groups[n+1]. So
+// the other programs of the world get requests and replies, too.
+type pipeline struct {
+	w       *world
+	bytes   int   // of all requests together
+	sizes   []int // as in burst
+	stages  int
+	servers []*server
+
+	began time.Time // when the requesters began
+}
+
+func (w *world) openPipeline() *pipeline {
+	r := w.rand
+	p := &pipeline{w: w, stages: pick(r, 1, 1, 1, 2, 3)}
+	p.sizes = pick(r, []int{1000}, []int{200, 3000}, []int{17_000}, []int{64, 3000, w.shared.Limits.MaxMessageBytes})
+	ratio, budget := pick(r, 0.5, 1, 1, 3, 3, 8), 3*leastBuffer
+	p.bytes = int(float64(budget) / max(ratio, 1))
+	if len(w.hosts) <= 2 && oneIn(r, 5) { // This flood can outlast the copies. With more hosts it would be expensive.
+		p.stages = 1
+		p.sizes = []int{2000}
+		p.bytes = (copiedHistories + 1) * core.LeastHistory(len(w.hosts))
+		ratio, budget = 8, p.bytes+2*leastBuffer
+	}
+	for stage := range p.stages {
+		copies := 1
+		if stage == p.stages-1 {
+			copies = pick(r, 1, 1, 1, 2)
+		}
+		for range copies {
+			plan := serverPlan{
+				from: groups[stage], to: groups[stage+1], ratio: ratio, budget: budget,
+				work: pick(r, 0, ms, ms), workers: pick(r, 0, 0, 0, 1, 4),
+			}
+			plan.otherHandle = plan.workers > 0 && oneIn(r, 3)
+			p.servers = append(p.servers, w.openServer(pick(r, w.hosts...), plan, drawForm(r)))
+		}
+		ratio = 1
+	}
+	return p
+}
+
+// run sends the requests, and waits until all calls have returned. In half of the worlds, readers pause at first.
+func (p *pipeline) run() {
+	w, r := p.w, p.w.rand
+	w.c.Disturb(evstest.Faults{Loss: pick(r, 0., 0, 1), Delay: pick(r, 0, ms/2)})
+	pauses := oneIn(r, 2)
+	for _, h := range w.hosts {
+		h.calm.Store(!pauses)
+		h.stalled.Store(pauses && oneIn(r, 2))
+	}
+	p.began = time.Now()
+	requesters := pick(r, 1, 1, 2)
+	for range requesters {
+		b := drawForm(r)
+		b.count = p.bytes
+		b.bytes = p.bytes / requesters
+		b.sizes = p.sizes
+		b.audiences = [][]evs.Group{groups[:1]}
+		if at := pick(r, w.hosts...); pauses && oneIn(r, 3) {
+			p.requestBeforeReading(at, b)
+		} else {
+			w.openSender(at).startBurst(b)
+		}
+	}
+	if pauses {
+		time.Sleep(pick(r, 100*ms, 300*ms, 700*ms))
+	}
+	w.drain()
+	w.settle()
+}
+
+// requestBeforeReading starts a requester that reads the replies only after its last request, or after ErrWouldBlock.
+func (p *pipeline) requestBeforeReading(at *host, b burst) {
+	w := p.w
+	g := w.openIdle(at, evs.HandleOptions{}, habits{way: byReceive, batch: 64}, groups[p.stages])
+	g.startSending(func() (err error) {
+		for bytes := 0; bytes < b.bytes && err == nil; {
+			size := max(min(pick(b.rand, b.sizes...), g.h.MaxMessageBytes()), idBytes)
+			bytes += size
+			d := g.newDraft(&b, byGroups, b.audiences[0], size)
+			if err = g.mcast(w.ctx, d); err == nil {
+				g.noteAccepted(d)
+			}
+		}
+		g.pausedUntil = time.Now()
+		w.tasks.Go(g.receiveAll)
+		if errors.Is(err, evs.ErrWouldBlock) {
+			return nil
+		}
+		return err
+	})
+}
+
+// lastPause returns when the last pause has ended of a reader that can make senders wait, other than except.
+func (p *pipeline) lastPause(except *program) (end time.Time) {
+	for _, h := range p.w.hosts {
+		for _, g := range h.programs {
+			if g != except && g.options.WhenFull != evs.OverflowDisconnect && g.pausedUntil.After(end) {
+				end = g.pausedUntil
+			}
+		}
+	}
+	return end
+}
+
+// lacksCopy reports whether some server was stuck without a copy during a call. Each further copy needs a receiving call,
+// so a server whose replies to one batch of events need two copies holds up the senders like a reader that pauses.
+func (p *pipeline) lacksCopy(c call) bool {
+	return slices.ContainsFunc(p.servers, func(s *server) bool { return slices.ContainsFunc(s.uncopied, c.overlaps) })
+}
+
+// checkRefusals checks that servers have got ErrWouldBlock only where docs/known-faults.md admits it: while another
+// goroutine was slow to read, when a server had not earned a copy, or when the backlog was too long for one.
+func (p *pipeline) checkRefusals(named map[name]*message) {
+	for _, s := range p.servers {
+		var own *program
+		if s.workers == 0 {
+			own = s.in // It cannot pause during its own call.
+		}
+		pauseEnd := p.lastPause(own)
+		var previous time.Time
+		for _, call := range s.refusals {
+			isRepeat := call.ended.Sub(previous) < stuckTimeout // Such an error comes at once, so that the server does not crawl.
+			previous = call.ended
+			if isRepeat || call.began.Before(pauseEnd) || p.lacksCopy(call) {
+				continue
+			}
+			received, _ := slices.BinarySearchFunc(s.out.events, call.at, func(e event, at int64) int { return int(e.at - at) })
+			backlog := s.out.greatestBacklog(named, received, call.at)
+			backlog += backlog / 7 // The processor also counts the record that it has for each datagram.
+			if limit := copiedHistories * s.out.host.config.Limits.HistoryBytes; backlog < limit {
+				p.w.fault("%v gets ErrWouldBlock from a call at %v that took %v, although all others read, and at most %d of %d bytes were waiting",
+					s, call.began.Sub(p.began), call.took(), backlog, limit)
+				break
+			}
+		}
+	}
+}
+
+// checkPace checks that no server has crawled after the last pause. Whether a wait ends with a copy or with
+// ErrWouldBlock, it takes at most twice stuckTimeout, and the server can then send a retransmission buffer. Only half
+// of that counts here, because datagrams have headers and are not all full. A wait without a copy gains nothing.
+func (p *pipeline) checkPace() {
+	began := p.began
+	if end := p.lastPause(nil); end.After(began) {
+		began = end
+	}
+	waits := p.bytes / (leastBuffer / 2) // A requester may share the buffer of a server.
+	for _, s := range p.servers {
+		waits += 1 + s.sent/(leastBuffer/2) + len(s.uncopied)
+	}
+	limit := time.Duration(waits) * 2 * stuckTimeout
+	for _, s := range p.servers {
+		if took := s.endedAt.Sub(began); took > limit {
+			p.w.fault("%v has needed %v instead of at most %v for %d bytes, with %d times ErrWouldBlock", s, took, limit, s.sent, len(s.refusals))
+		}
+	}
+}
