@@ -6,7 +6,11 @@
 // receives all groups. Package verify checks the witnesses against the promises of extended virtual synchrony, and each
 // other handle is compared with the witness of its host.
 //
-//	go test ./internal/suites/programs -run TestRandomPrograms -seed 5000 -seeds 1000
+// Two further kinds of worlds check progress on a sound network, by the bounds of docs/promises.md. In one, servers answer
+// a burst in their receiving loops, by workers or in a pipeline, while readers may pause. In the other, crowds of goroutines
+// keep the send queues full. This command runs 1,000 worlds of each kind:
+//
+//	go test ./internal/suites/programs -run TestRandomPrograms -seed 5000 -seeds 1000 -timeout 1h
 //
 // Goroutines that run at the same simulated moment can race, so a failure may need several runs of its seed.
 package programs
