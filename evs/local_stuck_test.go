@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/evs/evstest"
 	"stampede/internal/testkit/bubble"
 )
 
@@ -84,9 +85,22 @@ func TestCopiesEndAndThenTheErrorComesAtOnce(t *testing.T) {
 			t.Errorf("copies end at %d bytes, want about %d", bytes, 4*stuckHistory)
 		}
 		began := time.Now()
-		collect(t, h, 1)
-		if sendUntilStuck(t, h, testGroup) > 0 || time.Since(began) > 0 {
-			t.Errorf("the next error took %v of simulated time", time.Since(began))
+		for range 20 {
+			collect(t, h, 1)
+			for range 100 { // as for the replies to a batch of events
+				if sendUntilStuck(t, h, testGroup) > 0 || time.Since(began) > 0 {
+					t.Fatalf("a further error took %v of simulated time", time.Since(began))
+				}
+			}
+		}
+		if err := h.Flush(t.Context()); err != evs.ErrWouldBlock || time.Since(began) > 0 {
+			t.Fatalf("Flush returns %v after %v of simulated time", err, time.Since(began))
+		}
+		for retries := 0; time.Since(began) == 0; retries++ {
+			sendUntilStuck(t, h, testGroup)
+			if retries > 10_000 {
+				t.Fatal("a program that only retries never waits")
+			}
 		}
 		collect(t, h, 1)
 		ended, cancel := context.WithCancel(t.Context())
@@ -159,22 +173,59 @@ func TestSlowReaderThatHasPausedKeepsAShortBacklog(t *testing.T) {
 
 func TestProgramWithNothingToReceiveWaitsForAnotherOne(t *testing.T) {
 	inSmallPair(t, func(t *testing.T, h, other *evs.Handle) {
-		must(t, other.Join(t.Context(), evs.Group{'x'})) // It never receives.
-		must(t, sendBlocking(t.Context(), h, make([]byte, stuckMessage)))
-		collect(t, h, sendUntilStuck(t, h, testGroup)/stuckMessage/2)
+		const requests = stuckHistory / 6 / stuckMessage // These fill the queue of h.
+		unread, body := []evs.Group{{'x'}}, make([]byte, stuckMessage)
+		must(t, other.Join(t.Context(), unread...))
+		time.Sleep(time.Second)
+		for range requests {
+			must(t, sendBlocking(t.Context(), other, body))
+		}
+		time.Sleep(time.Second)
+		sendUntilStuck(t, h, unread[0])
+		collect(t, h, requests) // The program has not finished with the last of these.
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		buf := make([]evs.Event, stuckHistory/stuckMessage)
-		for body := make([]byte, stuckMessage); ; {
-			err := h.McastGroups(ctx, evs.Agreed, []evs.Group{{'x'}}, body)
-			if err == context.DeadlineExceeded {
-				return
-			}
-			if err != nil {
-				if n, _ := h.TryReceive(buf); n == 0 {
-					t.Fatalf("no event waits, but the send returns: %v", err)
-				}
-			}
+		var err error
+		for err == nil {
+			err = h.McastGroups(ctx, evs.Agreed, unread, body)
 		}
+		if err != context.DeadlineExceeded {
+			t.Errorf("no event waits, but the send returns: %v", err)
+		}
+	})
+}
+
+func TestFlushThatWaitsAgainIgnoresLaterMessages(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		cs := configs(t, 2, multicast)
+		for i := range cs {
+			cs[i].Limits = evs.Limits{HistoryBytes: stuckHistory, SendQueueBytes: stuckHistory / 2}
+		}
+		p := open(t, cs)[0]
+		h := newHandle(t, p, testGroup)
+		floodFrom(t, newHandle(t, p), sendBlocking, 1000)
+		time.Sleep(100 * time.Millisecond)
+		must(t, h.Flush(testContext(t)))
+	})
+}
+
+func TestCopiedHandleWaitsForTheEndOfAnOutage(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		config := c.Config(1)
+		config.FailureTimeout = 3 * time.Second
+		_, h := startHandle(t, config, testGroup)
+		c.Handle(2)
+		time.Sleep(time.Second)
+		body := make([]byte, stuckMessage)
+		for began := time.Now(); time.Since(began) < 200*time.Millisecond; { // The last send causes a copy.
+			must(t, sendBlocking(t.Context(), h, body))
+		}
+		collect(t, h, 10)
+		time.Sleep(time.Second)
+		c.Crash(2)
+		must(t, h.McastGroups(t.Context(), evs.Agreed, []evs.Group{{'x'}}, make([]byte, 1<<20)))
+		must(t, h.McastGroups(t.Context(), evs.Agreed, []evs.Group{{'x'}}, make([]byte, 1<<20)))
+		must(t, h.Flush(t.Context()))
 	})
 }
