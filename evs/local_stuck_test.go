@@ -84,14 +84,23 @@ func TestCopiesEndAndThenTheErrorComesAtOnce(t *testing.T) {
 		if bytes < 3*stuckHistory || bytes > 5*stuckHistory {
 			t.Errorf("copies end at %d bytes, want about %d", bytes, 4*stuckHistory)
 		}
-		began := time.Now()
-		for range 20 {
-			collect(t, h, 1)
-			for range 100 { // as for the replies to a batch of events
-				if sendUntilStuck(t, h, testGroup) > 0 || time.Since(began) > 0 {
-					t.Fatalf("a further error took %v of simulated time", time.Since(began))
+		var began time.Time
+		failsAtOnce := func() bool {
+			began = time.Now()
+			for range 20 {
+				collect(t, h, 1)
+				for range 100 { // as for the replies to a batch of events
+					if accepted := sendUntilStuck(t, h, testGroup); accepted > 0 || time.Since(began) > 0 {
+						bytes += accepted
+						return false
+					}
 				}
 			}
+			return true
+		}
+		// If the backlog was just above the bound, receiving earns one more copy, after which it is well above.
+		if !failsAtOnce() && !failsAtOnce() {
+			t.Fatalf("a further error took %v of simulated time", time.Since(began))
 		}
 		if err := h.Flush(t.Context()); err != evs.ErrWouldBlock || time.Since(began) > 0 {
 			t.Fatalf("Flush returns %v after %v of simulated time", err, time.Since(began))
