@@ -50,18 +50,20 @@ func (w *world) openPipeline() *pipeline {
 	p.sizes = pick(r, []int{1000}, []int{200, 3000}, []int{17_000}, []int{64, 3000, w.shared.Limits.MaxMessageBytes})
 	ratio, budget := pick(r, 0.5, 1, 1, 3, 3, 8), 3*leastBuffer
 	p.bytes = int(float64(budget) / max(ratio, 1))
-	if len(w.hosts) <= 2 && oneIn(r, 5) { // This flood can outlast the copies. With more hosts it would be expensive.
+	lastServers := pick(r, 1, 1, 1, 2)
+	if len(w.hosts) <= 2 && oneIn(r, 5) { // This flood can outlast the copies. With more hosts or servers it would be expensive.
+		lastServers = 1
 		p.stages = 1
 		p.sizes = []int{2000}
 		p.bytes = (copiedHistories + 1) * core.LeastHistory(len(w.hosts))
 		ratio, budget = 8, p.bytes+2*leastBuffer
 	}
 	for stage := range p.stages {
-		copies := 1
+		servers := 1
 		if stage == p.stages-1 {
-			copies = pick(r, 1, 1, 1, 2)
+			servers = lastServers
 		}
-		for range copies {
+		for range servers {
 			plan := serverPlan{
 				from: groups[stage], to: groups[stage+1], ratio: ratio, budget: budget,
 				work: pick(r, 0, ms, ms), workers: pick(r, 0, 0, 0, 1, 4),
@@ -144,8 +146,17 @@ func (p *pipeline) lacksCopy(c call) bool {
 	return slices.ContainsFunc(p.servers, func(s *server) bool { return slices.ContainsFunc(s.uncopied, c.overlaps) })
 }
 
+// isHeldUpByAnother reports whether another server than s got stuck during a call of s, or was stuck in vain. That
+// server stalls the cluster until its own copy or error, which can come too late for the call.
+func (p *pipeline) isHeldUpByAnother(s *server, c call) bool {
+	isLater := func(o call) bool { return o.began.After(c.began) && o.overlaps(c) }
+	return slices.ContainsFunc(p.servers, func(o *server) bool {
+		return o != s && (slices.ContainsFunc(o.stuck, isLater) || slices.ContainsFunc(o.refusals, c.overlaps))
+	})
+}
+
 // checkRefusals checks that servers have got ErrWouldBlock only where docs/known-faults.md admits it: while another
-// goroutine was slow to read, when a server had not earned a copy, or when the backlog was too long for one.
+// goroutine was slow to read, while a server was stuck without a copy, or when the backlog was too long for one.
 func (p *pipeline) checkRefusals(named map[name]*message) {
 	for _, s := range p.servers {
 		var own *program
@@ -157,7 +168,7 @@ func (p *pipeline) checkRefusals(named map[name]*message) {
 		for _, call := range s.refusals {
 			isRepeat := call.ended.Sub(previous) < stuckTimeout // Such an error comes at once, so that the server does not crawl.
 			previous = call.ended
-			if isRepeat || call.began.Before(pauseEnd) || p.lacksCopy(call) {
+			if isRepeat || call.began.Before(pauseEnd) || p.lacksCopy(call) || p.isHeldUpByAnother(s, call) {
 				continue
 			}
 			received, _ := slices.BinarySearchFunc(s.out.events, call.at, func(e event, at int64) int { return int(e.at - at) })
@@ -173,16 +184,17 @@ func (p *pipeline) checkRefusals(named map[name]*message) {
 }
 
 // checkPace checks that no server has crawled after the last pause. Whether a wait ends with a copy or with
-// ErrWouldBlock, it takes at most twice stuckTimeout, and the server can then send a retransmission buffer. Only half
-// of that counts here, because datagrams have headers and are not all full. A wait without a copy gains nothing.
+// ErrWouldBlock, it takes at most twice stuckTimeout, and the server can then send a retransmission buffer. Only a quarter
+// of that counts here, because datagrams are not all full, and a copy can end early. A wait without a copy gains nothing.
 func (p *pipeline) checkPace() {
 	began := p.began
 	if end := p.lastPause(nil); end.After(began) {
 		began = end
 	}
-	waits := p.bytes / (leastBuffer / 2) // A requester may share the buffer of a server.
+	bytesPerWait := leastBuffer / 4
+	waits := p.bytes / bytesPerWait // A requester may share the buffer of a server.
 	for _, s := range p.servers {
-		waits += 1 + s.sent/(leastBuffer/2) + len(s.uncopied)
+		waits += 1 + s.sent/bytesPerWait + len(s.uncopied)
 	}
 	limit := time.Duration(waits) * 2 * stuckTimeout
 	for _, s := range p.servers {

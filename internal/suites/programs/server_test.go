@@ -25,6 +25,10 @@ const (
 	copiedHistories = 4
 )
 
+// maxReplies limits the messages that answer one request. The processor takes a program with many more for a flood, whose
+// stuck calls get no short timeout.
+const maxReplies = 3
+
 // server is the part of a program that answers messages. After ErrWouldBlock it drops its replies until it has received again.
 type server struct {
 	serverPlan
@@ -36,7 +40,8 @@ type server struct {
 	sent     int       // bytes of the replies that were accepted
 	endedAt  time.Time // when the last call returned
 	refusals []call    // calls that have returned ErrWouldBlock
-	uncopied []call    // stuck calls that get no copy, because the server may have had one since it last received
+	stuck    []call    // calls that have waited for stuckTimeout
+	uncopied []call    // those of them that get no copy, because the server may have had one since it last received
 
 	// These fields describe the calls since the last receiving call.
 	hasWaited  bool // whether one has waited long enough to cause a copy
@@ -149,7 +154,8 @@ func (s *server) answer(b *burst, size int) {
 	if s.work > 0 && b.rand.IntN(50_000) < size {
 		time.Sleep(s.work)
 	}
-	for rest := int(float64(size) * s.ratio); rest > 0 && s.maySend(); {
+	rest := min(int(float64(size)*s.ratio), maxReplies*g.h.MaxMessageBytes())
+	for rest > 0 && s.maySend() {
 		n := max(min(rest, g.h.MaxMessageBytes()), idBytes)
 		rest -= n
 		way := pick(b.rand, byGroups, byGroups, byConfirmed, byZeroCopy)
@@ -184,8 +190,11 @@ func (s *server) call(bytes int, f func() error) bool {
 	defer s.mu.Unlock()
 	s.endedAt = c.ended
 	s.hasWaited = s.hasWaited || c.took() >= shortStuckTimeout
-	if hadWaited && c.took() >= stuckTimeout {
-		s.uncopied = append(s.uncopied, c)
+	if c.took() >= stuckTimeout {
+		s.stuck = append(s.stuck, c)
+		if hadWaited {
+			s.uncopied = append(s.uncopied, c)
+		}
 	}
 	switch {
 	case err == nil:
