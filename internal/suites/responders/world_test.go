@@ -30,6 +30,7 @@ func (s shape) withDefaults() shape {
 	s.responders = cmp.Or(s.responders, 1)
 	s.stages = cmp.Or(s.stages, 1)
 	s.size = cmp.Or(s.size, 1000)
+	s.pieces = cmp.Or(s.pieces, 1)
 	s.ratio = cmp.Or(s.ratio, 1)
 	s.burst = cmp.Or(s.burst, 40e6)
 	s.work = cmp.Or(s.work, time.Millisecond)
@@ -103,7 +104,7 @@ func (w *world) result() result {
 	defer w.mu.Unlock()
 	r := result{due: w.requests.Load(), replies: w.replies.Load(), err: w.err, backlog: w.mostWaiting}
 	for range w.stages {
-		r.due *= int64(w.responders)
+		r.due *= int64(w.responders * w.pieces)
 	}
 	return r
 }
