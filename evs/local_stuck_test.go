@@ -99,7 +99,11 @@ func TestCopiesEndAndThenTheErrorComesAtOnce(t *testing.T) {
 			return true
 		}
 		// If the backlog was just above the bound, receiving earns one more copy, after which it is well above.
-		if !failsAtOnce() && !failsAtOnce() {
+		atOnce := failsAtOnce()
+		if !atOnce {
+			atOnce = failsAtOnce()
+		}
+		if !atOnce {
 			t.Fatalf("a further error took %v of simulated time", time.Since(began))
 		}
 		if err := h.Flush(t.Context()); err != evs.ErrWouldBlock || time.Since(began) > 0 {
