@@ -40,7 +40,7 @@ type crowd struct {
 	mu       sync.Mutex
 	accepted int       // bytes of the calls that have succeeded
 	calls    []*wait   // calls that are under way
-	now      time.Time // when a call has last begun or ended
+	now      time.Time // time at which a call last began or ended
 }
 
 // wait is a call of a crowd.

@@ -36,12 +36,12 @@ func TestRandomProgramsAnswerBursts(t *testing.T) {
 // the other programs of the world get requests and replies, too.
 type pipeline struct {
 	w       *world
-	bytes   int   // of all requests together
+	bytes   int   // total length of all requests
 	sizes   []int // as in burst
 	stages  int
 	servers []*server
 
-	began time.Time // when the requesters began
+	began time.Time // time at which the requesters began to send
 }
 
 func (w *world) openPipeline() *pipeline {

@@ -38,7 +38,7 @@ type server struct {
 
 	mu       sync.Mutex
 	sent     int       // bytes of the replies that were accepted
-	endedAt  time.Time // when the last call returned
+	endedAt  time.Time // time at which the last call returned
 	refusals []call    // calls that have returned ErrWouldBlock
 	stuck    []call    // calls that have waited for stuckTimeout
 	uncopied []call    // those of them that get no copy, because the server may have had one since it last received
