@@ -42,3 +42,5 @@ func (p *prepared) receive(_ context.Context, buf []Event, _ bool) (int, error) 
 	buf[0] = p.event
 	return 1, nil
 }
+
+func (p *prepared) copyFetched([]Event, *receiveGate, []Group) bool { return false }
