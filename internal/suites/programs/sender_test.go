@@ -40,6 +40,8 @@ type burst struct {
 	bytes      int   // or after so many bytes
 	sizes      []int // lengths of the messages, of which each is random up to that or exact
 	guarantees []evs.Guarantee
+	inTurn     bool // whether the messages take the guarantees in turn, instead of at random
+	drafts     int  // number of messages that have taken their turn
 	audiences  [][]evs.Group
 	gap        time.Duration
 	noise      int  // bytes of each 256 that cannot be compressed
@@ -68,6 +70,9 @@ func drawBurst(r *rand.Rand, shared *evs.Config) burst {
 		noise:      pick(r, 4, 4, 64, 256),
 		unnamed:    oneIn(r, 8),
 	}
+	if oneIn(b.rand, 4) {
+		b.alternate()
+	}
 	if longest >= batch.DefaultMinLendBytes && oneIn(r, 4) {
 		b.sizes = []int{longest}
 	}
@@ -78,6 +83,24 @@ func drawBurst(r *rand.Rand, shared *evs.Config) burst {
 		b.audiences = append(slices.Repeat(b.audiences[:1], 100), b.audiences...)
 	}
 	return b
+}
+
+// alternate makes the burst send UNORDERED messages in turn with others. Short ones then share datagrams, of which a
+// receiver delivers each whole if it can, and otherwise message by message.
+func (b *burst) alternate() {
+	others := slices.Repeat([]evs.Guarantee{pick(b.rand, evs.FIFO, evs.Agreed, evs.Safe)}, pick(b.rand, 1, 1, 9))
+	turn := append(others, evs.Unordered)
+	b.guarantees = pick(b.rand, turn, turn, allGuarantees)
+	b.inTurn = true
+}
+
+// drawGuarantee returns the guarantee of the next message.
+func (b *burst) drawGuarantee() evs.Guarantee {
+	if !b.inTurn {
+		return pick(b.rand, b.guarantees...)
+	}
+	b.drafts++
+	return b.guarantees[b.drafts%len(b.guarantees)]
 }
 
 // startBurst lets the program send, unless it is still sending.
@@ -212,7 +235,7 @@ type draft struct {
 
 func (g *program) newDraft(b *burst, way sendWay, to []evs.Group, size int) draft {
 	r := b.rand
-	m := &message{from: g, goroutine: b.goroutine, guarantee: pick(r, b.guarantees...), groups: to}
+	m := &message{from: g, goroutine: b.goroutine, guarantee: b.drawGuarantee(), groups: to}
 	id, payload := g.w.register(m), b.drawPayload(size)
 	if size >= idBytes {
 		le.PutUint32(payload, id)
