@@ -24,7 +24,7 @@ var ErrMalformed = errors.New("batch: malformed datagram")
 // their numbers show. A message in fragments is dropped unless they all arrive in order.
 //
 // A sender may restart: a checksum in each header keeps its new fragments from being joined to old ones.
-// Senders of early releases write none, so that their restart is noticed only by a fragment that arrives twice with different bytes.
+// Senders of releases up to 0.2.0 write none, so that their restart is noticed only by a fragment that arrives twice with different bytes.
 type Unpacker struct {
 	// MaxMessage limits the size of a message that must be joined or decompressed, and
 	// so the memory of the Unpacker. If it is zero, DefaultMaxUnpacked is used.
