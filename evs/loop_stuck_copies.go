@@ -2,7 +2,7 @@ package evs
 
 import "slices"
 
-// The copy for a stuck call (see local_stuck.go) must free all that lies before the program's own messages. But long and
+// The copy for a stuck call (see local_stuck_calls.go) must free all that lies before the program's own messages. But long and
 // compressed messages are delivered only as far as the reassembly memory reaches. A copy frees that memory, the next
 // messages fill it again, and the call would still be stuck. So the loop also copies these messages, until no delivery
 // waits for the memory any more.
@@ -22,7 +22,7 @@ type unfinishedCopy struct {
 
 // beginCopy copies the backlog of a handle whose call is stuck.
 func (l *loop) beginCopy(h *local) {
-	h.copyBacklog(l)
+	l.copyForStuckCall(h)
 	// What the transport holds at this moment is at most a history, unless it is compressed. The limit stops a copy that
 	// would otherwise follow a flood.
 	c := unfinishedCopy{handle: h, received: h.countReceived(), maxBytes: h.unreadBytes() + l.cfg.Limits.HistoryBytes}
@@ -47,18 +47,33 @@ func (l *loop) continueCopies() {
 			if c.isAtLimit() {
 				return true
 			}
-			h.copyBacklog(l)
+			l.copyForStuckCall(h)
 		}
 		return !unfinished
 	})
 }
 
+// copyForStuckCall takes all that waits for the handle out of the memory of the transport, and waives the debts for which
+// the call may be waiting.
+func (l *loop) copyForStuckCall(h *local) {
+	h.reading.Lock()
+	defer h.reading.Unlock()
+	h.reader.dropReadCopies()
+	h.keep(l.handed, l.mem)
+	h.inLoop.lag.copied = h.inLoop.last
+	h.inLoop.ledger.ReduceTo(h.backlog().excess)
+	l.waiveCycles(h)
+	l.debts.checkSoon() // The senders must learn of their new debts together with the release.
+}
+
+// hasUnreadCopy reports whether the program has yet to finish with the copy for a stuck call. The loop calls it.
+func (h *local) hasUnreadCopy() bool { return h.done.Load() < h.inLoop.lag.copied }
+
 // isAtLimit reports whether the backlog is too long for the copy to go on. A copy that has begun may pass the length at
 // which copies end, because it helps only as a whole. But the backlog of an outlet is known only to the outlet.
 func (c unfinishedCopy) isAtLimit() bool {
 	if c.handle.outlet != nil {
-		mayGrow, _ := c.handle.measureBacklog()
-		return !mayGrow
+		return !c.handle.measureBacklog().mayGrow
 	}
 	return c.handle.unreadBytes() > c.maxBytes
 }
