@@ -3,4 +3,6 @@
 // The benchmarks time a start, a catch-up and a restore with a million entries, and commands during a catch-up:
 //
 //	go test ./internal/suites/aged -run - -bench . -benchtime 1x
+//
+// It also tests that a host with a daemon needs no more memory after a long life than after a short one.
 package aged
