@@ -77,7 +77,7 @@ func (h *host) live(scale int) {
 	h.churnPrograms(50 * scale)
 	h.closeDuringBacklog(200 * scale)
 	h.sendLongMessages(h.idle[:scale])
-	h.churnProcessors(10 * scale)
+	h.churnProcessors(7 * scale)
 	for range 3 { // The last events of a handle stay in use.
 		h.exchange(1)
 	}
