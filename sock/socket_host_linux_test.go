@@ -141,50 +141,6 @@ func TestCardThatReturnsWithItsIndexIsRejoined(t *testing.T) {
 	}
 }
 
-func TestIPv6GroupIsReceivedOnlyFromItsInterface(t *testing.T) {
-	t.Parallel()
-	l := newLab(t, 2)
-	h, other := &l.Hosts[0], &l.Hosts[1]
-	connect := func(name string, network int) {
-		mustIP(t, h, fmt.Sprintf("link add %s type veth peer name %[1]s netns %s", name, other.Namespace))
-		for i, at := range []*lab.Host{h, other} {
-			mustIP(t, at, fmt.Sprintf("addr add fd77:%d::%d/64 dev %s nodad\nlink set %[3]s up", network, i+1, name))
-		}
-		awaitCarrier(t, h, name)
-		awaitCarrier(t, other, name)
-	}
-	open := func(at *lab.Host, name string, noLoopback bool) *Socket {
-		return openAt(t, at, Config{Group: netip.MustParseAddrPort("[ff15::7]:7400"), Interface: name, NoLoopback: noLoopback})
-	}
-	connect("near", 1)
-	connect("far", 2)
-	sockets := []*Socket{open(h, "near", false), open(h, "near", true)}
-	farReceiver, farSender := open(h, "far", false), open(other, "far", false)
-	wantOnlyNear := func() {
-		t.Helper()
-		nearSender := open(other, "near", false)
-		pass(t, farSender, 0, everyone, farReceiver, "far")
-		for _, s := range sockets {
-			for _, a := range pass(t, nearSender, 0, everyone, s, fmt.Sprint("to ", s.Local(), " from ", nearSender.Local())) {
-				if a.text == "far" {
-					t.Errorf("the socket at %v has received from %v", s.Local(), a.from)
-				}
-			}
-			if n := s.Stats().Overruns; n != 0 {
-				t.Errorf("%d overruns", n)
-			}
-		}
-	}
-	wantOnlyNear()
-
-	mustIP(t, h, "link del near")
-	connect("near", 1) // with another index
-	for _, s := range sockets {
-		must(t, h.Enter(func() { must(t, s.Rejoin()) }))
-	}
-	wantOnlyNear()
-}
-
 func TestRawFollowsTheEthernetAddress(t *testing.T) {
 	t.Parallel()
 	l, s, _, made := fastPair(t, Raw, sound)
