@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -125,6 +126,30 @@ func TestInterruptedFuzzKeepsTheDatagramsOfAStuckGroup(t *testing.T) {
 			}
 			wantKept(t, x.keep, want)
 		})
+	}
+}
+
+func TestFuzzSaysIfItMayHaveTestedNothing(t *testing.T) {
+	for name, c := range map[string]struct {
+		count       int
+		sendErr     error
+		firstConfig uint64 // the last one is 1
+		failure     string
+		warns       bool
+	}{
+		"nothing to send":     {firstConfig: 1, failure: "raise --time"},
+		"all sends refused":   {sendErr: os.ErrPermission, firstConfig: 2, failure: "permission denied"},
+		"no reaction":         {count: 100, firstConfig: 1, warns: true},
+		"a new configuration": {count: 100, sendErr: os.ErrInvalid, firstConfig: 2},
+	} {
+		x := begunAttack(t)
+		x.count = c.count
+		x.sendErr = c.sendErr
+		var out strings.Builder
+		err := x.checkEffect(&out, c.firstConfig)
+		if (err != nil) != (c.failure != "") || !strings.Contains(fmt.Sprint(err), c.failure) || strings.Contains(out.String(), "arrived") != c.warns {
+			t.Errorf("%s: the error is %v, and the output %q", name, err, &out)
+		}
 	}
 }
 
