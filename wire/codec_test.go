@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"strconv"
 	"testing"
+
+	"stampede/internal/testkit/testenv"
 )
 
 var codecs = []Codec{CodecS2, CodecZstd}
@@ -205,5 +208,21 @@ func BenchmarkCodec(bench *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// Package zstd refuses a window above 512 MiB by default.
+func TestVeryLongZstdMessageIsDecoded(t *testing.T) {
+	testenv.Long(t)
+	if strconv.IntSize < 64 {
+		t.Skip("the address space is too small")
+	}
+	message := make([]byte, MaxEncodeBytes)
+	message[len(message)-1] = 7
+	coded := new(Encoder).Encode(nil, message, CodecZstd)
+	message[len(message)-1] = 0
+	n, err := new(Decoder).Decode(message, coded, CodecZstd)
+	if err != nil || n != len(message) || message[n-1] != 7 {
+		t.Errorf("%d bytes are decoded: %v", n, err)
 	}
 }
