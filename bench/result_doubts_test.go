@@ -165,3 +165,17 @@ func TestSmallReceiveBufferIsNamedOnlyIfSendersWaited(t *testing.T) {
 		wantShown(t, r, "on host 3", c.want)
 	}
 }
+
+func TestFloodWithFewMessagesGetsAWarning(t *testing.T) {
+	for _, c := range []struct {
+		rate      float64
+		delivered uint64 // from three senders
+		warns     bool
+	}{{0, 1, true}, {0, 29, true}, {0, 30, false}, {0, 0, false}, {2, 12, false}} {
+		r := pacedResult(func(_ int, o *worker.Outcome, _ *worker.Client) { o.End.Delivered = c.delivered })
+		r.Rate = c.rate
+		r.RateNotReached = false
+		r.OfferedPerS = 3 * c.rate
+		wantShown(t, r, fmt.Sprintf("too few messages for an exact rate, only %d ", c.delivered), c.warns)
+	}
+}

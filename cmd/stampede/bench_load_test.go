@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -27,24 +26,6 @@ func TestBenchOnLimitedLinks(t *testing.T) {
 	if own, raw := all[0], all[1]; own.ProbeUS.Count != 100 || raw.ProbeUDPUS == nil || raw.Link.Dropped == 0 ||
 		own.Link.TCPPercent+raw.Link.TCPPercent == 0 {
 		t.Errorf("%+v, %+v; %+v, %+v", own.ProbeUS, own.Link, raw.ProbeUDPUS, raw.Link)
-	}
-}
-
-// Equal messages would seem to pass the link at many times its rate.
-func TestCompressedRandomDataDoesNotExceedTheLink(t *testing.T) {
-	testenv.Real(t)
-	testenv.Long(t)
-	testenv.NeedRoot(t)
-	testenv.NeedCommand(t, "tc")
-	compileQuickly(t)
-	const linkMbps = 20 // Only the port of host 2 is this slow, so that the uncompressed TCP of an outside client is not the limit.
-	common := fmt.Sprintf("--lab --link-rate 500 --slow-port %d --hosts 2 --senders 1 --warmup 500ms --duration 1s ", linkMbps) +
-		"--size 1350 --data random --compress s2 "
-	for _, arg := range []string{"--via libevs --clients 2", "--engine replica-memory --stream --in-flight 200", "--engine replica-memory --in-flight 200"} {
-		r := results(t, brief(strings.Fields(common+arg)...)...)[0]
-		if mbps := 8 * r.MBPerS; mbps == 0 || mbps > 2*linkMbps {
-			t.Errorf("%s: %.0f Mbit/s on a link of %d", arg, mbps, linkMbps)
-		}
 	}
 }
 

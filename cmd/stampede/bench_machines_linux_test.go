@@ -186,12 +186,35 @@ func TestBenchTestsTheNetworkFirst(t *testing.T) {
 			if o.status != c.status || strings.Contains(said, "WRONG") || !strings.Contains(o.stdout, `"transport": "`+c.used) {
 				t.Errorf("status %d:\n%s%s", o.status, o.stderr, o.stdout)
 			}
+			if strings.Contains(said, "leaves by") {
+				t.Errorf("the hosts have one NIC each: %s", said)
+			}
 			for _, want := range c.want {
 				if !strings.Contains(said, want) {
 					t.Errorf("%q is missing: %s", want, said)
 				}
 			}
 		})
+	}
+}
+
+func TestBenchWarnsIfUnicastLeavesByAnotherNIC(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	l, names, arg := networkLab(t)
+	// The second host gets another NIC on the same network, and a route by it to the first host only.
+	h := &l.Hosts[1]
+	script := `ip link add second link eth0 type macvlan && ip link set second up && ip route add "$0" dev second &&
+		for name in all eth0 second; do echo 0 >/proc/sys/net/ipv4/conf/$name/rp_filter; done`
+	if out, err := h.Command(t.Context(), "sh", "-c", script, l.Hosts[0].IPv4.String()).CombinedOutput(); err != nil {
+		testenv.Skip(t, "needs macvlan: "+string(out))
+	}
+	arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path, "--rate", "100", "--transport", "unicast")
+	o := run(t, brief(arg...)...)
+	said := strings.Join(strings.Fields(o.stderr), " ")
+	wantParts(t, said, "Warning: the results name eth0, but the route from "+names[1]+" to "+names[0]+" leaves by second")
+	if o.status != 0 {
+		t.Errorf("status %d: %s", o.status, said)
 	}
 }
 
