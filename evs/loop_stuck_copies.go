@@ -20,9 +20,14 @@ type unfinishedCopy struct {
 	maxBytes int
 }
 
-// beginCopy copies the backlog of a handle whose call is stuck.
-func (l *loop) beginCopy(h *local) {
+// beginCopy copies the backlog of a handle whose call is stuck, and waives the debts for which the call may be waiting.
+func (l *loop) beginCopy(h *local, isTrial bool) {
 	l.copyForStuckCall(h)
+	if isTrial {
+		h.inLoop.ledger.WaivePart(l.core.Self().ID, l.cfg.Limits.SendQueueBytes)
+		return
+	}
+	l.waiveCycles(h)
 	// What the transport holds at this moment is at most a history, unless it is compressed. The limit stops a copy that
 	// would otherwise follow a flood.
 	c := unfinishedCopy{handle: h, received: h.countReceived(), maxBytes: h.unreadBytes() + l.cfg.Limits.HistoryBytes}
@@ -48,21 +53,21 @@ func (l *loop) continueCopies() {
 				return true
 			}
 			l.copyForStuckCall(h)
+			l.waiveCycles(h)
 		}
 		return !unfinished
 	})
 }
 
-// copyForStuckCall takes all that waits for the handle out of the memory of the transport, and waives the debts for which
-// the call may be waiting.
+// copyForStuckCall takes all that waits for the handle out of the memory of the transport.
 func (l *loop) copyForStuckCall(h *local) {
 	h.reading.Lock()
 	defer h.reading.Unlock()
 	h.reader.dropReadCopies()
 	h.keep(l.handed, l.mem)
 	h.inLoop.lag.copied = h.inLoop.last
+	h.inLoop.lag.continueUntil = h.inLoop.last
 	h.inLoop.ledger.ReduceTo(h.backlog().excess)
-	l.waiveCycles(h)
 	l.debts.checkSoon() // The senders must learn of their new debts together with the release.
 }
 
