@@ -21,13 +21,14 @@ type tally struct {
 	requests  int64 // number of datagrams whose retransmission the processor has requested; a repeated request counts again
 	datagrams int64 // number of datagrams that the processor has sent
 	bytes     int64 // number of bytes that the processor has sent, before encryption
+	backlog   int64 // most bytes that have waited in copies for the application
 
 	gap          int64           // longest time in ns without a delivery from a sender that still had messages scheduled at the script command "begin"
 	lastDelivery map[*life]int64 // time (ns) of the last delivery from each sender that still had messages scheduled at "begin"; at first that of "begin"
 }
 
 // quantities names what tally.values returns.
-var quantities = []string{"gap", "events", "switches", "doubled", "warnings", "requests", "datagrams", "bytes"}
+var quantities = []string{"gap", "events", "switches", "doubled", "warnings", "requests", "datagrams", "bytes", "backlog"}
 
 // values returns the quantities. A gap that still lasts counts, unless its sender has ended or has sent all.
 func (t *tally) values(now int64) []int64 {
@@ -37,7 +38,7 @@ func (t *tally) values(now int64) []int64 {
 			gap = max(gap, now-last)
 		}
 	}
-	return []int64{gap, t.events, t.switches, t.doubled, t.warnings, t.requests, t.datagrams, t.bytes}
+	return []int64{gap, t.events, t.switches, t.doubled, t.warnings, t.requests, t.datagrams, t.bytes, t.backlog}
 }
 
 // beginTally resets the counts. Gaps are measured for the processors that have a load, or are sending at intervals.
