@@ -66,7 +66,10 @@ func newHost(t *testing.T) *host {
 	h.readers = []*evs.Handle{h.embed(news), h.sender}
 	for range 10 {
 		idle := h.dial(h.newGroup())
-		go idle.Serve(h.ctx, func([]evs.Event) error { return nil })
+		go idle.Serve(h.ctx, func(events []evs.Event) error {
+			clear(events) // The last events would stay in use.
+			return nil
+		})
 		h.idle = append(h.idle, idle)
 	}
 	return h
@@ -113,11 +116,11 @@ func (h *host) closeDuringBacklog(n int) {
 	}
 }
 
-// sendLongMessages lets each program send one long message, and nothing after it.
+// sendLongMessages lets each program send one long message to itself, and nothing after it.
 func (h *host) sendLongMessages(programs []*evs.Handle) {
-	to, payload := []evs.Group{evs.GroupNamed("unread")}, make([]byte, longBytes)
+	payload := make([]byte, longBytes)
 	for _, program := range programs {
-		testenv.Must(h.t, program.McastGroups(h.ctx, evs.Agreed, to, payload))
+		testenv.Must(h.t, program.McastJoined(h.ctx, evs.Agreed, payload))
 		time.Sleep(100 * time.Millisecond)
 	}
 }
