@@ -16,6 +16,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/daemon"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 )
@@ -34,6 +35,7 @@ func (s shape) withDefaults() shape {
 	s.ratio = cmp.Or(s.ratio, 1)
 	s.burst = cmp.Or(s.burst, 40e6)
 	s.work = cmp.Or(s.work, time.Millisecond)
+	s.limits.HistoryBytes = cmp.Or(s.limits.HistoryBytes, history)
 	s.backlog = cmp.Or(s.backlog, copiesEnd+history)
 	return s
 }
@@ -45,6 +47,7 @@ type result struct {
 	stalled      bool          // whether nothing was received for the time of patience, although messages were on their way
 	took         time.Duration // simulated time
 	backlog      int64         // most bytes that were sent to a responder, but not received by it
+	unrelated    time.Duration // longest time that the unrelated sender took to send and flush a message
 }
 
 // world runs the programs of a shape.
@@ -62,9 +65,10 @@ type world struct {
 	replies    atomic.Int64    // number of the last stage's replies that have arrived
 	sentTo     [4]atomic.Int64 // bytes sent to the group of each stage, and to that of the last replies
 
-	mu          sync.Mutex
-	err         error
-	mostWaiting int64
+	mu            sync.Mutex
+	err           error
+	mostWaiting   int64
+	unrelatedWait time.Duration
 }
 
 // run returns when all replies have arrived, when a program was closed, or when nothing happens any more.
@@ -102,7 +106,7 @@ func run(t *testing.T, s shape) result {
 func (w *world) result() result {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	r := result{due: w.requests.Load(), replies: w.replies.Load(), err: w.err, backlog: w.mostWaiting}
+	r := result{due: w.requests.Load(), replies: w.replies.Load(), err: w.err, backlog: w.mostWaiting, unrelated: w.unrelatedWait}
 	for range w.stages {
 		r.due *= int64(w.responders * w.pieces)
 	}
@@ -125,6 +129,12 @@ func (w *world) noteWaiting(bytes int64) {
 	w.mostWaiting = max(w.mostWaiting, bytes)
 }
 
+func (w *world) noteUnrelatedWait(d time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.unrelatedWait = max(w.unrelatedWait, d)
+}
+
 func (w *world) config(id int) evs.Config {
 	return evs.Config{
 		ID: evs.ProcessorID(id), Multicast: netip.MustParseAddrPort("239.192.7.1:5500"),
@@ -140,10 +150,13 @@ func (w *world) startProcessors() {
 		c.Expect = evs.Expected{Count: count}
 		c.StartTogether = true
 		c.Compress = w.compress
-		c.Limits.HistoryBytes = history
+		c.Limits = w.limits
 		p, err := evs.New(c)
 		testenv.Must(w.t, err)
 		w.t.Cleanup(func() { p.Close() })
+		if w.mixed && i == count-1 {
+			friend.Of(p).RefuseDebts()
+		}
 		w.processors = append(w.processors, p)
 		w.running.Go(func() { w.failed("start", p.Start(w.ctx)) })
 	}
