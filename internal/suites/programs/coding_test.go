@@ -1,10 +1,7 @@
 package programs
 
 import (
-	"crypto/sha256"
-	"fmt"
 	"math/rand/v2"
-	"os"
 	"time"
 
 	"stampede/internal/friend"
@@ -15,8 +12,7 @@ import (
 //
 // It draws from sources of its own, so that the rest of a world does not depend on it.
 func (w *world) drawCoding(h *host) {
-	seed := sha256.Sum256(fmt.Append(nil, os.Getenv("EVSTEST_SEED"), " ", len(w.hosts)))
-	r := rand.New(rand.NewChaCha8(seed))
+	r := ownSource(len(w.hosts))
 	if oneIn(r, 2) {
 		return
 	}

@@ -1,7 +1,6 @@
 package programs
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -123,12 +122,9 @@ func (c *crowd) end(w *wait) (more bool) {
 }
 
 func (w *world) startCrowd(at *host) {
-	const (
-		defaultQueueBytes = 512 << 10
-		variedSenders     = 8 // The others flood with short messages, through one handle.
-	)
+	const variedSenders = 8 // The others flood with short messages, through one handle.
 	r, limits := w.rand, at.config.Limits
-	c := &crowd{queueBytes: cmp.Or(limits.SendQueueBytes, defaultQueueBytes) + limits.MaxMessageBytes}
+	c := &crowd{queueBytes: at.sendQueueBytes()}
 	shared := w.openSender(at)
 	for i := range pick(r, 2, 3, 8, 8, 40, 300) {
 		b := drawForm(r)

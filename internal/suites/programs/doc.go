@@ -6,9 +6,13 @@
 // receives all groups. Package verify checks the witnesses against the promises of extended virtual synchrony, and each
 // other handle is compared with the witness of its host.
 //
-// Two further kinds of worlds check progress on a sound network, by the bounds of docs/promises.md. In one, servers answer
-// a burst in their receiving loops, by workers or in a pipeline, while readers may pause. In the other, crowds of goroutines
-// keep the send queues full. This command runs 1,000 worlds of each kind:
+// Three further kinds of worlds check progress on a sound network, by the bounds of docs/promises.md:
+//
+//   - Servers answer a burst in their receiving loops, by workers or in a pipeline, while readers may pause.
+//   - Requesters flood such a server without end, and an unrelated sender must not wait.
+//   - Crowds of goroutines keep the send queues full.
+//
+// One world in five has a host that is too old for debts. This command runs 1,000 worlds of each kind:
 //
 //	go test ./internal/suites/programs -run TestRandomPrograms -seed 5000 -seeds 1000 -timeout 1h
 //

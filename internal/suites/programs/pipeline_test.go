@@ -41,7 +41,8 @@ type pipeline struct {
 	stages  int
 	servers []*server
 
-	began time.Time // time at which the requesters began to send
+	requesters []*host   // hosts of the requesters
+	began      time.Time // time at which they began to send
 }
 
 func (w *world) openPipeline() *pipeline {
@@ -69,7 +70,7 @@ func (w *world) openPipeline() *pipeline {
 				work: pick(r, 0, ms, ms), workers: pick(r, 0, 0, 0, 1, 4),
 			}
 			plan.otherHandle = plan.workers > 0 && oneIn(r, 3)
-			p.servers = append(p.servers, w.openServer(pick(r, w.hosts...), plan, drawForm(r)))
+			p.servers = append(p.servers, w.openServer(pick(r, w.hosts...), plan, drawForm(r), drawServerOptions(r, plan)))
 		}
 		ratio = 1
 	}
@@ -88,12 +89,10 @@ func (p *pipeline) run() {
 	p.began = time.Now()
 	requesters := pick(r, 1, 1, 2)
 	for range requesters {
-		b := drawForm(r)
-		b.count = p.bytes
-		b.bytes = p.bytes / requesters
-		b.sizes = p.sizes
-		b.audiences = [][]evs.Group{groups[:1]}
-		if at := pick(r, w.hosts...); pauses && oneIn(r, 3) {
+		b := p.drawRequests(requesters)
+		at := pick(r, w.hosts...)
+		p.requesters = append(p.requesters, at)
+		if pauses && oneIn(r, 3) {
 			p.requestBeforeReading(at, b)
 		} else {
 			w.openSender(at).startBurst(b)
@@ -104,6 +103,16 @@ func (p *pipeline) run() {
 	}
 	w.drain()
 	w.settle()
+}
+
+// drawRequests draws the burst of one of so many requesters.
+func (p *pipeline) drawRequests(requesters int) burst {
+	b := drawForm(p.w.rand)
+	b.count = p.bytes
+	b.bytes = p.bytes / requesters
+	b.sizes = p.sizes
+	b.audiences = [][]evs.Group{groups[:1]}
+	return b
 }
 
 // requestBeforeReading starts a requester that reads the replies only after its last request, or after ErrWouldBlock.
@@ -140,24 +149,39 @@ func (p *pipeline) lastPause(except *program) (end time.Time) {
 	return end
 }
 
-// lacksCopy reports whether some server was stuck without a copy during a call. Each further copy needs a receiving call,
-// so a server whose replies to one batch of events need two copies holds up the senders like a reader that pauses.
-func (p *pipeline) lacksCopy(c call) bool {
-	return slices.ContainsFunc(p.servers, func(s *server) bool { return slices.ContainsFunc(s.uncopied, c.overlaps) })
+// needsStuckCalls reports whether a server can wait for itself in spite of debts. It can if some messages cause no debts,
+// or if it gets messages that are caused by those of its own processor.
+func (p *pipeline) needsStuckCalls() bool {
+	sendersBefore := slices.Clone(p.requesters)
+	for _, s := range p.servers {
+		if s.in.options.AllGroups || slices.Contains(sendersBefore, s.in.host) {
+			return true
+		}
+		if s.to != groups[p.stages] {
+			sendersBefore = append(sendersBefore, s.in.host)
+		}
+	}
+	return !p.w.chargesAll()
 }
 
-// isHeldUpByAnother reports whether another server than s got stuck during a call of s, or was stuck in vain. That
-// server stalls the cluster until its own copy or error, which can come too late for the call.
-func (p *pipeline) isHeldUpByAnother(s *server, c call) bool {
+// isHeldUpByServer reports whether a stuck server may have stalled the cluster during a call of s. Another one does until
+// its own copy or error, which can come too late for the call. Any server does if its replies to one batch of events
+// need two copies, because each further copy needs a receiving call.
+func (p *pipeline) isHeldUpByServer(s *server, c call) bool {
 	isLater := func(o call) bool { return o.began.After(c.began) && o.overlaps(c) }
 	return slices.ContainsFunc(p.servers, func(o *server) bool {
+		if slices.ContainsFunc(o.uncopied, c.overlaps) {
+			return true
+		}
 		return o != s && (slices.ContainsFunc(o.stuck, isLater) || slices.ContainsFunc(o.refusals, c.overlaps))
 	})
 }
 
 // checkRefusals checks that servers have got ErrWouldBlock only where docs/known-faults.md admits it: while another
-// goroutine was slow to read, while a server was stuck without a copy, or when the backlog was too long for one.
+// goroutine was slow to read. Where debts do not suffice, a stuck server is a reason too, and so is a backlog that is too
+// long for a copy.
 func (p *pipeline) checkRefusals(named map[name]*message) {
+	needsStuckCalls := p.needsStuckCalls()
 	for _, s := range p.servers {
 		var own *program
 		if s.workers == 0 {
@@ -168,13 +192,13 @@ func (p *pipeline) checkRefusals(named map[name]*message) {
 		for _, call := range s.refusals {
 			isRepeat := call.ended.Sub(previous) < stuckTimeout // Such an error comes at once, so that the server does not crawl.
 			previous = call.ended
-			if isRepeat || call.began.Before(pauseEnd) || p.lacksCopy(call) || p.isHeldUpByAnother(s, call) {
+			if isRepeat || call.began.Before(pauseEnd) || needsStuckCalls && p.isHeldUpByServer(s, call) {
 				continue
 			}
 			received, _ := slices.BinarySearchFunc(s.out.events, call.at, func(e event, at int64) int { return int(e.at - at) })
 			backlog := s.out.greatestBacklog(named, received, call.at)
 			backlog += backlog / 7 // The processor also counts the record that it has for each datagram.
-			if limit := copiedHistories * s.out.host.config.Limits.HistoryBytes; backlog < limit {
+			if limit := copiedHistories * s.out.host.config.Limits.HistoryBytes; backlog < limit || !needsStuckCalls {
 				p.w.fault("%v gets ErrWouldBlock from a call at %v that took %v, although all others read, and at most %d of %d bytes were waiting",
 					s, call.began.Sub(p.began), call.took(), backlog, limit)
 				break
@@ -186,6 +210,7 @@ func (p *pipeline) checkRefusals(named map[name]*message) {
 // checkPace checks that no server has crawled after the last pause. Whether a wait ends with a copy or with
 // ErrWouldBlock, it takes at most twice stuckTimeout, and the server can then send a retransmission buffer. Only a quarter
 // of that counts here, because datagrams are not all full, and a copy can end early. A wait without a copy gains nothing.
+// Where debts suffice, there are no such waits.
 func (p *pipeline) checkPace() {
 	began := p.began
 	if end := p.lastPause(nil); end.After(began) {
@@ -195,6 +220,9 @@ func (p *pipeline) checkPace() {
 	waits := p.bytes / bytesPerWait // A requester may share the buffer of a server.
 	for _, s := range p.servers {
 		waits += 1 + s.sent/bytesPerWait + len(s.uncopied)
+	}
+	if !p.needsStuckCalls() {
+		waits = 2 // This is for the work and the network.
 	}
 	limit := time.Duration(waits) * 2 * stuckTimeout
 	for _, s := range p.servers {

@@ -8,6 +8,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"stampede/batch"
@@ -35,10 +36,11 @@ type message struct {
 // burst says what a program sends in one go.
 type burst struct {
 	rand       *rand.Rand
-	goroutine  int   // tells apart the goroutines that send with one handle at the same time
-	count      int   // it ends after so many messages
-	bytes      int   // or after so many bytes
-	sizes      []int // lengths of the messages, of which each is random up to that or exact
+	goroutine  int          // tells apart the goroutines that send with one handle at the same time
+	count      int          // it ends after so many messages
+	bytes      int          // or after so many bytes
+	stop       *atomic.Bool // or when this is set; may be nil
+	sizes      []int        // lengths of the messages, of which each is random up to that or exact
 	guarantees []evs.Guarantee
 	inTurn     bool // whether the messages take the guarantees in turn, instead of at random
 	drafts     int  // number of messages that have taken their turn
@@ -103,6 +105,8 @@ func (b *burst) drawGuarantee() evs.Guarantee {
 	return b.guarantees[b.drafts%len(b.guarantees)]
 }
 
+func (b *burst) isStopped() bool { return b.stop != nil && b.stop.Load() }
+
 // startBurst lets the program send, unless it is still sending.
 func (g *program) startBurst(b burst) {
 	g.startSending(func() error { return g.sendBurst(b) })
@@ -136,7 +140,7 @@ func (g *program) mayEndWith(err error) bool {
 func (g *program) sendBurst(b burst) error {
 	r, to := b.rand, b.audiences[0]
 	runLength := pick(r, 1, 1, 30)
-	for i, bytes := 0, 0; i < b.count && bytes < b.bytes; i++ {
+	for i, bytes := 0, 0; i < b.count && bytes < b.bytes && !b.isStopped(); i++ {
 		if oneIn(r, runLength) {
 			to = pick(r, b.audiences...)
 		}
@@ -260,6 +264,7 @@ func (g *program) noteAccepted(d draft) {
 	g.mu.Lock()
 	g.sent = append(g.sent, d.message)
 	g.mu.Unlock()
+	g.sentBytes.Add(int64(len(d.payload)))
 	if d.way == byZeroCopy {
 		g.beginLoan(d.number, d.payload)
 	} else {

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"stampede/evs"
@@ -35,6 +36,9 @@ type server struct {
 	in, out *program // whose handles receive and send; mostly they are the same
 	inLoop  burst    // how the receiving goroutine sends, if there are no workers
 	jobs    chan int // lengths of the requests that wait for a worker
+
+	received atomic.Int64 // bytes of the requests that receiving calls have returned
+	worked   atomic.Int64 // time (ns) that all its goroutines have spent on work
 
 	mu       sync.Mutex
 	sent     int       // bytes of the replies that were accepted
@@ -68,16 +72,21 @@ func (c call) took() time.Duration { return c.ended.Sub(c.began) }
 
 func (c call) overlaps(o call) bool { return !c.began.After(o.ended) && !o.began.After(c.ended) }
 
-// openServer opens a server at a host that runs, while nothing is on its way.
-func (w *world) openServer(at *host, plan serverPlan, replies burst) *server {
-	r := w.rand
+// drawServerOptions draws the options of a server's handle in a world where debts may not help it.
+func drawServerOptions(r *rand.Rand, plan serverPlan) evs.HandleOptions {
 	o := drawOptions(r)
 	if plan.otherHandle {
-		o.WhenFull = evs.OverflowDisconnect // Otherwise the workers wait for their own reader, as the manual warns.
+		o.WhenFull = evs.OverflowDisconnect // Otherwise the workers can wait for their own reader.
 	}
 	if o.WhenFull == evs.OverflowDisconnect && !oneIn(r, 4) {
 		o.QueueBytes = 0 // A short queue ends the server early.
 	}
+	return o
+}
+
+// openServer opens a server at a host that runs, while nothing is on its way.
+func (w *world) openServer(at *host, plan serverPlan, replies burst, o evs.HandleOptions) *server {
+	r := w.rand
 	how := habits{
 		way:   pick(r, byEvents, byEvents, byReceive, byReceive, byTryReceive, byPoll), // A callback of Serve cannot wait.
 		batch: pick(r, 1, 7, 300),
@@ -123,22 +132,35 @@ func (w *world) openSender(at *host) *program {
 }
 
 // noteReceived notes that a receiving call has returned events.
-func (s *server) noteReceived() {
+func (s *server) noteReceived(events []evs.Event) {
+	for i := range events {
+		if e := &events[i]; s.isRequest(e) {
+			s.received.Add(int64(payloadBytes(e)))
+		}
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.hasWaited = false
 	s.wasRefused = false
 }
 
+func (s *server) isRequest(e *evs.Event) bool {
+	return e.Kind == evs.Deliver && slices.Contains(e.Groups(), s.from)
+}
+
+func payloadBytes(e *evs.Event) (bytes int) {
+	for _, part := range e.AppendParts(nil) {
+		bytes += len(part)
+	}
+	return bytes
+}
+
 // take answers a message if it is a request, or passes it to a worker. The receiving goroutine calls it.
 func (s *server) take(e *evs.Event) {
-	if e.Kind != evs.Deliver || !slices.Contains(e.Groups(), s.from) {
+	if !s.isRequest(e) {
 		return
 	}
-	size := 0
-	for _, part := range e.AppendParts(nil) {
-		size += len(part)
-	}
+	size := payloadBytes(e)
 	s.in.w.unfinished.Add(1)
 	if s.workers == 0 {
 		s.answer(&s.inLoop, size)
@@ -152,6 +174,7 @@ func (s *server) answer(b *burst, size int) {
 	g := s.out
 	defer g.w.unfinished.Add(-1)
 	if s.work > 0 && b.rand.IntN(50_000) < size {
+		s.worked.Add(int64(s.work))
 		time.Sleep(s.work)
 	}
 	rest := min(int(float64(size)*s.ratio), maxReplies*g.h.MaxMessageBytes())

@@ -1,10 +1,12 @@
 package programs
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"net/netip"
+	"os"
 	"reflect"
 	"testing"
 	"time"
@@ -29,6 +31,12 @@ func upTo(r *rand.Rand, limit time.Duration) time.Duration {
 
 // fork returns a source for another goroutine.
 func fork(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), 0)) }
+
+// ownSource returns a source that depends only on the seed of the world and on a key.
+func ownSource(key any) *rand.Rand {
+	seed := sha256.Sum256(fmt.Append(nil, os.Getenv("EVSTEST_SEED"), " ", key))
+	return rand.New(rand.NewChaCha8(seed))
+}
 
 // drawShared draws the settings that must be equal at all hosts, and the codec that most of them use.
 func drawShared(r *rand.Rand, hosts int) evs.Config {
@@ -56,11 +64,11 @@ func drawShared(r *rand.Rand, hosts int) evs.Config {
 	return c
 }
 
-// drawConfig draws the settings of one host. Memory is mostly as scarce as package evs allows.
+// drawConfig draws the settings of one host. Memory is mostly as scarce as package evs and c allow.
 func drawConfig(r *rand.Rand, c evs.Config) evs.Config {
 	hosts, l := c.Expect.Count, &c.Limits
 	l.HistoryBytes = core.LeastHistory(hosts) * pick(r, 1, 1, 4)
-	l.ReassemblyBytes = core.LeastReassembly(hosts, l.MaxMessageBytes) * pick(r, 1, 1, 1, 2)
+	l.ReassemblyBytes = max(l.ReassemblyBytes, core.LeastReassembly(hosts, l.MaxMessageBytes)*pick(r, 1, 1, 1, 2))
 	l.WindowBytes = pick(r, 0, 0, 100_000)
 	l.SendQueueBytes = pick(r, 0, 128<<10, 300_000)
 	c.Compress = pick(r, c.Compress, c.Compress, c.Compress, evs.CompressNone)
