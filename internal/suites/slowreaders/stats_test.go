@@ -37,32 +37,26 @@ func TestStatsNameOnlyAMemberWhoseReaderIsFarBehind(t *testing.T) {
 	}
 }
 
-// Without other traffic, the same flood causes no debts.
+// Heartbeats and the other traffic alone cause about 50 acknowledgements a second at each member.
 func TestDebtsAtMostDoubleTheAcknowledgementsOfALargeCluster(t *testing.T) {
 	testenv.Long(t)
-	const members = 64
-	measure := func(readers, rate int, to []evs.Group) (acks uint64) {
-		large := func(c *evs.Config) { c.Limits.HistoryBytes = members << 20 }
-		run(t, members, large, func(w *world) {
-			for id := range readers {
-				r := &reader{Handle: w.open(evs.ProcessorID(id+1), evs.HandleOptions{QueueBytes: 256 << 10}, work...)}
-				w.programs.Go(func() { w.receive(r, rate, nil) })
-			}
-			for id := members - 2; id <= members; id++ {
-				w.send(evs.ProcessorID(id), flood)
-			}
-			w.send(members-3, load{to: to, gap: 10 * time.Millisecond})
-			time.Sleep(500 * time.Millisecond)
-			acks = w.count("order_acks")
-			time.Sleep(time.Second)
-			acks = w.count("order_acks") - acks
-		})
-		return acks
-	}
-	for _, readers := range []int{1, 60} {
-		without, with := measure(readers, 4e6, work), measure(readers, 4e6, other)
-		if t.Logf("%d readers: %d acknowledgements received without debts, %d with them", readers, without, with); with > 2*without {
-			t.Error("more than twice as many")
+	const members, floods = 64, 3
+	large := func(c *evs.Config) { c.Limits.HistoryBytes = members << 20 }
+	run(t, members, large, func(w *world) {
+		for id := range members - floods - 1 {
+			r := &reader{Handle: w.open(evs.ProcessorID(id+1), evs.HandleOptions{QueueBytes: 256 << 10}, work...)}
+			w.programs.Go(func() { w.receive(r, 1e6, nil) })
 		}
-	}
+		for i := range floods {
+			w.send(evs.ProcessorID(members-i), flood)
+		}
+		others := w.send(members-floods, load{to: other, gap: 50 * time.Millisecond})
+		time.Sleep(time.Second)
+		before := w.count("order_sent_acks")
+		time.Sleep(time.Second)
+		each := (w.count("order_sent_acks") - before) / members
+		if t.Logf("%d acknowledgements a second", each); each > 100 || others.longestWait() > promptly {
+			w.t.Errorf("want at most 100, and the unrelated sender has waited %v", others.longestWait())
+		}
+	})
 }
