@@ -176,7 +176,8 @@ func (f *flood) checkDebts() {
 		return
 	}
 	w.t.Logf("longest unrelated call %v, backlog %d, work %v", f.longestCall, f.backlog, f.worked)
-	if f.longestCall > unrelatedWait {
+	const roundTrips = 40 // A Flush can need so many to take a full send queue through the smallest window.
+	if f.longestCall > unrelatedWait+roundTrips*2*f.faults.Delay {
 		w.fault("%v has waited for %v, although its readers keep up; the flood was for %v", f.unrelated, f.longestCall, first)
 	}
 	if f.pauses {
