@@ -89,3 +89,21 @@ func TestSendersKeepMovingAfterAChange(t *testing.T) {
 		}
 	})
 }
+
+func TestSenderKeepsItsCreditWhenMembersJoin(t *testing.T) {
+	run(t, 2, nil, func(w *world) {
+		paused := w.open(readerID, evs.HandleOptions{QueueBytes: 64 << 10}, work...)
+		w.send(unrelatedID, load{to: work, total: history / 2 / 2 * 3 / 4}) // That is more than a share among four members.
+		time.Sleep(100 * time.Millisecond)
+		w.members = 4
+		w.start(3)
+		w.start(4)
+		w.awaitAll()
+		time.Sleep(100 * time.Millisecond)
+		s := w.send(unrelatedID, load{to: other, size: 100, gap: time.Second})
+		time.Sleep(35 * time.Second)
+		if _, err := paused.TryReceive(make([]evs.Event, 1)); err != nil || s.longestWait() > promptly {
+			w.t.Errorf("the reader gets %v, and its sender has waited %v", err, s.longestWait())
+		}
+	})
+}
