@@ -10,7 +10,6 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
-	"stampede/internal/protocol/core"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -32,8 +31,6 @@ func TestRandomProgramsSlowOnlyTheirSenders(t *testing.T) {
 		if !oneIn(r, 8) {
 			shared.Compress = evs.CompressNone
 		}
-		// All senders wait for a reader whose messages fill the reassembly memory. No host has a longer history than this.
-		shared.Limits.ReassemblyBytes = 4 * core.LeastHistory(shared.Expect.Count)
 		w := newWorld(t, c, shared)
 		w.settle()
 		f := w.openFlood(requesters, stages)

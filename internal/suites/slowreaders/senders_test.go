@@ -182,3 +182,34 @@ func TestCompressedBurstStopsNoSenderAfterItIsCopied(t *testing.T) {
 		}
 	})
 }
+
+// Such messages are never delivered behind the backlog, unless it is copied first.
+func TestUndeliveredMessagesOfOthersCauseACopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		limits evs.Limits
+		others load
+	}{
+		"longer than a share": {
+			limits: evs.Limits{HistoryBytes: history / 2},
+			others: load{to: other, size: 1 << 20, gap: 200 * time.Millisecond},
+		},
+		"no reassembly memory": {
+			limits: evs.Limits{HistoryBytes: history, MaxMessageBytes: 2 * messageBytes},
+			others: unrelated,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 4, func(config *evs.Config) { config.Limits = c.limits }, func(w *world) {
+				w.read(readerID, 200e3)
+				w.send(idleID, flood)
+				w.send(firstFlooderID, flood)
+				time.Sleep(200 * time.Millisecond)
+				others := w.send(unrelatedID, c.others)
+				time.Sleep(2 * time.Second)
+				if t.Log(others.longestWait()); others.longestWait() > promptly {
+					w.t.Error("the unrelated sender has waited")
+				}
+			})
+		})
+	}
+}
