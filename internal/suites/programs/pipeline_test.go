@@ -222,7 +222,7 @@ func (p *pipeline) checkPace() {
 		waits += 1 + s.sent/bytesPerWait + len(s.uncopied)
 	}
 	if !p.needsStuckCalls() {
-		waits = 2 // This is for the work and the network.
+		waits = 2 + waits/32 // The work and the network take time too, and more for more bytes.
 	}
 	limit := time.Duration(waits) * 2 * stuckTimeout
 	for _, s := range p.servers {
