@@ -10,6 +10,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/protocol/core"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -30,6 +31,10 @@ func TestRandomProgramsSlowOnlyTheirSenders(t *testing.T) {
 		shared := drawShared(r, requesters+stages+1)
 		if !oneIn(r, 8) {
 			shared.Compress = evs.CompressNone
+		}
+		if hosts := shared.Expect.Count; shared.Compress != evs.CompressNone || drawOlder(hosts) < hosts {
+			// Without debts, a slow server whose requests fill the reassembly memory would stall the other servers.
+			shared.Limits.ReassemblyBytes = 4 * core.LeastHistory(hosts)
 		}
 		w := newWorld(t, c, shared)
 		w.settle()
@@ -174,7 +179,11 @@ func (f *flood) checkDebts() {
 	}
 	w.t.Logf("longest unrelated call %v, backlog %d, work %v", f.longestCall, f.backlog, f.worked)
 	const roundTrips = 40 // A Flush can need so many to take a full send queue through the smallest window.
-	if f.longestCall > unrelatedWait+roundTrips*2*f.faults.Delay {
+	networkWait := roundTrips * 2 * f.faults.Delay
+	if f.faults.Loss > 0 {
+		networkWait += 100 * ms // Congestion control can slow a sender down for so long.
+	}
+	if f.longestCall > unrelatedWait+networkWait {
 		w.fault("%v has waited for %v, although its readers keep up; the flood was for %v", f.unrelated, f.longestCall, first)
 	}
 	if f.pauses {
