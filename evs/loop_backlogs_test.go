@@ -35,3 +35,23 @@ func TestLongBacklogIsCopiedInSteps(t *testing.T) {
 		t.Errorf("only %d bytes were copied", l.inLoop.ledger.Bytes())
 	}
 }
+
+// A check whose budget is used up leaves a short backlog to the next one. Its handle must not be blamed for that.
+func TestTimeoutEndsOnlyAHandleWhoseQueueIsFull(t *testing.T) {
+	for queueBytes, wantEnd := range map[int]bool{100: true, 100_000: false} {
+		p, pass := aloneByHand(t, Config{ID: 1, Expect: Expected{Count: 1}, StartTogether: true})
+		h, err := p.Handle(HandleOptions{QueueBytes: queueBytes})
+		must(t, err)
+		must(t, h.Join(t.Context(), testGroup))
+		must(t, h.TryMcastJoined(Agreed, make([]byte, 1000)))
+		l := h.backend.(*local)
+		for !l.holdsMemory() {
+			pass()
+		}
+		loop := p.turn.loop
+		c := backlogCheck{periodic: true, passed: slowHandleTimeout, handed: loop.handed, released: loop.handed, asked: true, waits: true, here: true}
+		if reason := l.checkBacklog(&c, loop.mem); (reason != "") != wantEnd {
+			t.Errorf("with a queue of %d bytes, the reason for ErrSlow is %q", queueBytes, reason)
+		}
+	}
+}
