@@ -17,7 +17,7 @@ var requests, replies = evs.GroupNamed("requests"), evs.GroupNamed("replies")
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
+	context.AfterFunc(ctx, stop) // A second signal ends the program at once, even while a reply waits.
 	p, err := evs.New(evs.Config{ID: 1, Multicast: netip.MustParseAddrPort("239.192.7.8:5500")})
 	check(err)
 	h, err := p.Handle(evs.HandleOptions{})
@@ -25,7 +25,6 @@ func main() {
 	check(h.Join(ctx, requests))
 	check(p.Start(ctx))
 	err = serve(ctx, h)
-	stop() // A second signal ends the program at once.
 	check(p.Leave(context.WithoutCancel(ctx)))
 	check(err)
 }
