@@ -18,7 +18,7 @@
 //	    all clients of a user (memory.go, blocks.go). A goroutine writes it when the program reads, and ends when the
 //	    queue is empty. Until then, later events wait behind it.
 //	 5. A client is disconnected when its queue reaches its limit, or when the memory for all queues is used up. But if
-//	    it has asked to hold the cluster, a long queue makes the senders wait (queue.Backlog). So does that of a client
+//	    it has asked for hold, a long queue makes its senders wait (queue.Backlog). So does that of a client
 //	    of libcpg, for a limited time.
 //
 // # The way of a request
