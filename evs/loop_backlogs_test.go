@@ -31,7 +31,7 @@ func TestLongBacklogIsCopiedInSteps(t *testing.T) {
 	for range 100 {
 		checkedPass()
 	}
-	if l.holdsMemory() {
+	if l.holdsDeliveries() {
 		t.Errorf("only %d bytes were copied", l.inLoop.ledger.Bytes())
 	}
 }
@@ -45,7 +45,7 @@ func TestTimeoutEndsOnlyAHandleWhoseQueueIsFull(t *testing.T) {
 		must(t, h.Join(t.Context(), testGroup))
 		must(t, h.TryMcastJoined(Agreed, make([]byte, 1000)))
 		l := h.backend.(*local)
-		for !l.holdsMemory() {
+		for !l.holdsDeliveries() {
 			pass()
 		}
 		loop := p.turn.loop

@@ -1,0 +1,92 @@
+package evs
+
+import "stampede/wire"
+
+// A relief helps a handle whose call is stuck: the checks copy its backlog whatever else forbids that, and forgive the
+// debts in its cycle. That lengthens the backlog, so each further relief must be earned. This file decides when a relief is
+// granted, and how long it lasts. It knows only the facts that it is given.
+
+const (
+	// cycleSkew is how much later, in ns, one member of a cycle can find it than another. A reader stays blocked for so long
+	// after its call, and other members are forgiven so late. Otherwise the first relief would hide the cycle from them.
+	cycleSkew = 2 * int64(lagInterval)
+
+	// reliefTime is the time, in ns, after which no call needs a relief any more.
+	reliefTime = 2 * stuckTimeout
+)
+
+// A cycle is how a blocked reader waits for itself through debts. The zero value means that it does not.
+type cycle struct {
+	// debtors wait for what they owe the handle. Each is this processor, or a member for which this processor waits through
+	// blocked readers only.
+	debtors  []wire.ProcessorID
+	isRemote bool // whether one of them is another member
+}
+
+// progress is how far a handle and its processor have got at some time.
+type progress struct {
+	at       int64  // time (ns) at which a pass began
+	received uint64 // number of events that the handle has received
+	accepted uint64 // number of the newest message that the send queue has accepted
+	sent     int64  // number of datagrams that have left the send queue
+}
+
+// relief is the last relief of a handle. The zero value stands for a handle that has had none. Only the loop uses it.
+type relief struct {
+	granted progress // progress when the call was stuck
+	cycle   cycle    // the cycle in which it was; empty if it waited for the deliveries that its handle held
+	doubles bool     // whether the debtors are forgiven twice as much as before, so that a long burst needs few reliefs
+
+	isPending bool  // whether no check has applied the relief yet
+	neededAt  int64 // time (ns) of the last pass at which a call needed it
+}
+
+// applies reports whether the check after this pass applies the relief. At least one check does, because the next relief
+// must be earned.
+func (r *relief) applies(lastPass int64) bool {
+	if r.isPending {
+		return !r.cycle.isRemote || lastPass-r.granted.at >= cycleSkew
+	}
+	return r.granted.at != 0 && r.neededAt == lastPass
+}
+
+// noteCall notes that a call waits behind the message with this number. It needs the relief if it has waited since before
+// that, or if the processor has yet to send most of its share of so many datagrams. A program that receives needs none.
+func (r *relief) noteCall(now progress, number uint64, share int64) {
+	isUnfinished := number <= r.granted.accepted || now.sent-r.granted.sent < share*3/4
+	if isUnfinished && now.received == r.granted.received && now.at-r.granted.at < reliefTime {
+		r.neededAt = now.at
+	}
+}
+
+// reliefFacts is what is known of the handle of a stuck call.
+type reliefFacts struct {
+	mayGrow  bool // whether its backlog is short enough for another copy
+	isRemote bool // whether the call's cycle has another member
+
+	isFirst     bool // whether the handle has had no relief; otherwise the next three are about the last one
+	wasRemote   bool // whether that relief has forgiven another member
+	hasReceived bool // whether the program has received since
+	hasSent     bool // whether the processor has sent since
+}
+
+// factsFor returns the facts for a call that is stuck in a cycle, which may be empty.
+func (r *relief) factsFor(now progress, c cycle, mayGrow bool) reliefFacts {
+	return reliefFacts{
+		mayGrow: mayGrow, isRemote: c.isRemote, isFirst: r.granted.at == 0, wasRemote: r.cycle.isRemote,
+		hasReceived: now.received != r.granted.received, hasSent: now.sent != r.granted.sent,
+	}
+}
+
+// earnRelief reports whether the handle is relieved. If not, the call fails with ErrWouldBlock.
+func (f reliefFacts) earnRelief() bool {
+	switch {
+	case !f.mayGrow:
+		return false
+	case f.isFirst, f.isRemote && !f.wasRemote: // No relief has yet forgiven the member for which the call waits.
+		return true
+	case f.isRemote && !f.hasSent: // That member was forgiven, and still does not read.
+		return false
+	}
+	return f.hasReceived
+}
