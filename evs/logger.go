@@ -24,3 +24,12 @@ func (l *logger) info(what string, args ...any) {
 }
 
 func (l *logger) warn(what string, args ...any) { slog.New(l.queue).Warn(what, args...) }
+
+// resolved logs that the subject of a warning is over. A program that gets only warnings gets this as one, too.
+func (l *logger) resolved(what string, args ...any) {
+	if l.verbose {
+		l.info(what, args...)
+	} else {
+		l.warn(what, args...)
+	}
+}

@@ -61,9 +61,9 @@ func (w *watcher) logFailure(f *linkFailure, k *LinkState) {
 		f.affected = k.affected
 		w.log.warn("a link has failed", "link", k.Link, "interface", k.Interface, "advice", k.advice)
 	case over && slices.ContainsFunc(f.affected, isGone):
-		w.log.info("a link no longer leads to the processors with which it has failed", "link", k.Link, "processors", f.affected)
+		w.log.resolved("a link no longer leads to the processors with which it has failed", "link", k.Link, "processors", f.affected)
 	case over:
-		w.log.info("a link works again", "link", k.Link, "interface", k.Interface)
+		w.log.resolved("a link works again", "link", k.Link, "interface", k.Interface)
 	}
 }
 

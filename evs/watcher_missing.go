@@ -74,6 +74,6 @@ func (w *watcher) checkMissing(now time.Time) {
 	case warn:
 		w.log.warn(what, "status", s.Summary(), "advice", s.Advice)
 	case over:
-		w.log.info("no processor is missing now", "status", s.Summary())
+		w.log.resolved("no processor is missing now", "status", s.Summary())
 	}
 }
