@@ -8,7 +8,7 @@ rule_files:
   - alerts.yml
 
 scrape_configs:
-  # Daemons. Remove this job if all programs embed their processors.
+  # Daemons, and programs without a replica that serve admin.Metrics. Remove this job if there are none.
   - job_name: stampede
     static_configs:
       - targets: ["127.0.0.1:9750"]

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/evs/admin"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
 )
 
 type nothing struct{}
@@ -47,6 +49,28 @@ func TestReady(t *testing.T) {
 		}
 		get("/readyz", 200, "ok")
 		get("/metrics", 200, "stampede_replica_ready{")
+	})
+}
+
+// One page has the metrics of the embedded processor and of the replica, whatever format Prometheus prefers.
+func TestMetricsOfProcessorAndReplica(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		p, err := evs.New(c.Config(1))
+		testenv.Must(t, err)
+		defer p.Close()
+		testenv.Must(t, p.Start(t.Context()))
+		h, err := p.Handle(evs.HandleOptions{})
+		testenv.Must(t, err)
+		r, err := replica.Open(t.Context(), h, nothing{}, replica.Options{Name: "x", Voters: []evs.ProcessorID{1}})
+		testenv.Must(t, err)
+		defer r.Close()
+		request, a := httptest.NewRequest("GET", "/metrics", nil), httptest.NewRecorder()
+		request.Header.Set("Accept", "application/openmetrics-text")
+		monitor(r, admin.Metrics(p)).ServeHTTP(a, request)
+		page := a.Body.String()
+		if !strings.Contains(page, "\nstampede_members 1\n") || !strings.Contains(page, "\nstampede_replica_ready{") || strings.Contains(page, "# EOF") {
+			t.Error(page)
+		}
 	})
 }
 
