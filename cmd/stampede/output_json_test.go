@@ -65,6 +65,7 @@ var jsonObjects = []jsonObject{
 	{"Other processor", evs.OtherProcessor{}},
 	{"Link", evs.LinkState{}},
 	{"Link member", evs.LinkMember{}},
+	{"Slow reader", evs.SlowReader{}},
 	{"Member link", console.MemberLink{}},
 	{"Network", daemon.Network{}},
 	{"Group", daemon.Joined{}},
