@@ -15,7 +15,7 @@ func bubble() string { return bubbleName.FindString(stacks(false)) }
 func goroutinesOf(bubble string) (list []string) {
 	for s := range strings.SplitSeq(stacks(true), "\n\n") {
 		state, frames, _ := strings.Cut(s, "\n")
-		if strings.HasSuffix(state, bubble+"]:") && !strings.HasPrefix(frames, "testing") {
+		if bubbleName.FindString(state) == bubble && !strings.HasPrefix(frames, "testing") {
 			list = append(list, strings.TrimSpace(s))
 		}
 	}

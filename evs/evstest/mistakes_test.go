@@ -1,8 +1,10 @@
 package evstest_test
 
 import (
+	"context"
 	"os"
 	"os/exec"
+	"runtime/pprof"
 	"strings"
 	"testing"
 	"time"
@@ -48,6 +50,9 @@ var mistakes = map[string]struct {
 	"failure": {"repeat this run with EVSTEST_SEED=1 go test -run '^TestMistake$/^failure$'", func(t *testing.T, c *evstest.Cluster) {
 		t.Error("the program is wrong")
 	}},
+	"labeled leak": {"evstest_test.forget(", func(t *testing.T, c *evstest.Cluster) {
+		go pprof.Do(t.Context(), pprof.Labels("job", "import"), func(context.Context) { forget() })
+	}},
 }
 
 // forget waits for something that does not happen.
@@ -65,7 +70,7 @@ func TestMistake(t *testing.T) {
 
 func TestMistakes(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestMistake$")
-	cmd.Env = append(os.Environ(), "EVSTEST_MISTAKES=1")
+	cmd.Env = append(os.Environ(), "EVSTEST_MISTAKES=1", "GODEBUG=tracebacklabels=1") // the default of Go 1.27
 	out, _ := cmd.CombinedOutput()
 	parts := strings.Split(string(out), "--- FAIL: TestMistake/")
 	for name, m := range mistakes {
