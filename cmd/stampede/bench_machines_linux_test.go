@@ -218,6 +218,24 @@ func TestBenchWarnsIfUnicastLeavesByAnotherNIC(t *testing.T) {
 	}
 }
 
+func TestBenchAcceptsTheAddressesOfARoutedNetwork(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	l, names, arg := networkLab(t)
+	// Each of two hosts gets an address on its loopback interface, and a route to the other's address.
+	const script = `ip address add "10.78.0.$0/32" dev lo && ip route add 10.78.0.0/24 via "$1"`
+	for i := range 2 {
+		testenv.Output(t, l.Hosts[i].Command(t.Context(), "sh", "-c", script, fmt.Sprint(i+1), l.Hosts[1-i].IPv4.String()))
+	}
+	arg = append(arg, strings.Join(names[:2], ","), "--program", program(t).Path, "--rate", "100", "--transport", "unicast", "--network", "10.78.0.0/24")
+	o := run(t, brief(arg...)...)
+	said := strings.Join(strings.Fields(o.stderr), " ")
+	warns := strings.Contains(said, "leaves by") || strings.Contains(said, "path MTU")
+	if o.status != 0 || warns || !strings.Contains(o.stdout, `"interface": "lo"`) {
+		t.Errorf("status %d:\n%s%s", o.status, o.stderr, o.stdout)
+	}
+}
+
 func TestBenchNamesASmallerMTUAndMakesAllRuns(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()

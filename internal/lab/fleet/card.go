@@ -28,6 +28,10 @@ func readCard(link net.Interface) Card {
 	return c
 }
 
+// IsAddressOnly reports whether the interface only has addresses, whose datagrams leave by other interfaces. Routed
+// networks use the loopback interface or a dummy one in that way.
+func (c Card) IsAddressOnly() bool { return c.Interface == "lo" || c.Driver == "dummy" }
+
 func (c Card) String() string {
 	speed := "unknown speed"
 	if c.Mbps > 0 {
