@@ -54,3 +54,12 @@ func TestRecommendedLayoutsFailWithoutTheirVolume(t *testing.T) {
 		})
 	}
 }
+
+func TestDirectoryThatCannotBeMadeIsNotBlamedOnALink(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		_, err := replica.Open(t.Context(), c.Handle(1), counters{}, alone("/proc/x/y"))
+		if text := fmt.Sprint(err); strings.Contains(text, "symbolic link") || !strings.Contains(text, "If so, ") {
+			t.Errorf("Open returns %v", err)
+		}
+	})
+}
