@@ -125,6 +125,16 @@ func (r *requests) find(h batchHead) *submitted {
 	return &r.batches[h.serial-r.first]
 }
 
+// unorderedBytes returns the size of the batches that were sent, and have no index yet.
+func (r *requests) unorderedBytes() (bytes int64) {
+	for i := range r.batches {
+		if serial := r.first + uint64(i); serial > r.ordered && serial <= r.released {
+			bytes += int64(len(r.batches[i].body))
+		}
+	}
+	return bytes
+}
+
 // own notes that a batch was delivered. If it is of this replica, own returns its memory, so that it need not be copied.
 func (r *requests) own(h batchHead) []byte {
 	if s := r.find(h); s != nil {

@@ -265,7 +265,7 @@ func TestReadingsExpire(t *testing.T) {
 		w.unheard[0] = b | c
 		w.wait(1200e6)
 		s := w.hosts[0].Core.Status()
-		w.expect(!w.hosts[0].Core.Ready() && strings.Contains(s.Problem, "clocks"), "without readings, the problem is %q", s.Problem)
+		w.expect(!w.hosts[0].Core.Ready() && strings.Contains(s.Problem, "arrive late or not at all"), "without readings, the problem is %q", s.Problem)
 	})
 }
 

@@ -76,7 +76,7 @@ func (f *failures) String() string {
 		if x.endpoint != where {
 			where += " at " + x.endpoint
 		}
-		reasons = append(reasons, where+": "+x.err.Error())
+		reasons = append(reasons, where+": "+strings.Replace(x.err.Error(), "replica: not ready", "not ready", 1))
 	}
 	return strings.Join(reasons, "; ")
 }
