@@ -13,7 +13,7 @@ import (
 func BenchmarkReaderScan(b *testing.B) {
 	const handles = 1000
 	addresses := testenv.FreePorts(b, "127.0.0.1", 1)
-	p, err := New(Config{ID: 1, Bind: addresses[0], Peers: addresses, Limits: Limits{HistoryBytes: 2 << 20}, Logger: slog.New(slog.DiscardHandler)})
+	p, err := New(Config{ID: 1, Bind: addresses[0], Peers: addresses, Limits: Limits{HistoryBytes: 8 << 20}, Logger: slog.New(slog.DiscardHandler)})
 	testenv.Must(b, err)
 	defer p.Close()
 	testenv.Must(b, p.Start(b.Context()))
