@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"math"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 
 	"stampede/internal/corosync/cmap"
+	"stampede/internal/protocol/seal"
 	"stampede/internal/text/input"
 )
 
@@ -40,7 +42,25 @@ func (e *entry) exists() bool { return e.value.Type != 0 }
 func (e *entry) name() string { return e.key[strings.LastIndexByte(e.key, '.')+1:] }
 
 func (e *entry) errorf(format string, args ...any) error {
-	return fmt.Errorf("%s: %s: %w", e.place, e.key, fmt.Errorf(format, args...))
+	err := fmt.Errorf("%s: %s: %w", e.place, e.key, fmt.Errorf(format, args...))
+	if len(e.text) >= seal.MinSecretBytes && slices.Contains(args, any(e.text)) {
+		return quotingError{err, e}
+	}
+	return err
+}
+
+// quotingError is an error that quotes a value which is long enough to be a key, as when totem.key was written into
+// the wrong line.
+type quotingError struct {
+	error
+	entry *entry
+}
+
+func (q quotingError) Unwrap() error { return q.error }
+
+// Redacted returns a text for those who may not read the file.
+func (q quotingError) Redacted() string {
+	return fmt.Sprintf("%s: %s: its value is refused: the daemon's log has the reason", q.entry.place, q.entry.key)
 }
 
 var validName = regexp.MustCompile(`^[\w/-]+$`)
