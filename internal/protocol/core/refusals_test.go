@@ -225,3 +225,35 @@ func TestRefusalsOfFalseAddresses(t *testing.T) {
 		t.Errorf("%d reports in an hour, %d sources remembered", reports, r.Sources())
 	}
 }
+
+func TestCorosyncIsToldFromATestOfThePort(t *testing.T) {
+	listed := netip.MustParseAddrPort("192.0.2.8:5405")
+	otherPort, otherHost := netip.MustParseAddrPort("192.0.2.8:40000"), netip.MustParseAddrPort("192.0.2.9:5405")
+	for name, c := range map[string]struct {
+		from   netip.AddrPort
+		start  string // the other bytes are random
+		length int
+		want   bool
+	}{
+		"knet":                    {listed, "\x01\x81", 30, true},
+		"knet with encryption":    {listed, "", 80, true},
+		"udpu":                    {otherPort, "\x70\xc0\x03", 100, true},
+		"another cluster's knet":  {otherHost, "", 80, false},
+		"another cluster's udpu":  {otherHost, "\x70\xc0\x03", 100, false},
+		"one byte from that port": {listed, "", 1, false},
+		"a line of text":          {otherPort, "is this port open?", 40, false},
+		"a long test":             {otherPort, "X", 1000, false},
+	} {
+		r, random, reports := newRefusing(t, listed), rand.NewChaCha8([32]byte{}), 0
+		for range 5 {
+			b := make([]byte, c.length)
+			random.Read(b)
+			copy(b, c.start)
+			r.now += second
+			reports += len(r.get(b, c.from))
+		}
+		if got := r.Refusal(r.now); strings.Contains(got.Text, "runs Corosync") != c.want || got.Ours != c.want || (reports == 1) != c.want {
+			t.Errorf("%s: %+v, with %d reports", name, got, reports)
+		}
+	}
+}

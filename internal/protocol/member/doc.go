@@ -59,6 +59,7 @@
 //	hearing        the rows, and the sets that package setrule makes of them
 //	challenges     is a processor alive, and at this address?
 //	listener       Joins and Beacons: which ones count, and what they say
+//	hosts          is a sender at an address that is listed for its id?
 //	copies         unicast copies where multicast fails
 //	ownID          another processor with the id of this one
 //	pathSizes      shorter datagrams, and longer ones again
