@@ -18,6 +18,6 @@ func (f *fanout) checkGroupLimit(failureTimeout time.Duration, log *logger) {
 	}
 	f.warnedOfGroups = true
 	log.warn("the cluster has many groups", "groups", memberships, "limit", limit, "detect", failureTimeout,
-		"advice", "above the limit, a host that joins can be excluded while it learns the groups. Raise detect (Config.FailureTimeout in Go) "+
+		"advice", "above the limit, a host that joins can be excluded while it learns the groups. Raise detect (Config.FailureTimeout in Go, token in corosync.conf) "+
 			"at all hosts, which raises the limit in proportion, or join fewer groups. A group counts once for each handle in it")
 }

@@ -32,6 +32,7 @@ func TestAdvice(t *testing.T) {
 		"just started":              {Stats{}, eth, hints{isNew: true}, "wait a moment, because this processor has just started; then start the others"},
 		"nothing arrives":           {others(member.Silent), eth, hints{}, "UDP ports 5501 and 5500"},
 		"one way":                   {others(member.Deaf), eth, hints{}, "let UDP ports"},
+		"ignored by the others":     {Stats{hasNodelist: true, Others: []OtherProcessor{{ID: 2, contact: member.Unanswered}}}, eth, hints{}, "gives this host the address 10.0.0.1"},
 		"between others":            {Stats{Expected: 3, Present: 2, Others: []OtherProcessor{{ID: 2, Expected: true, contact: member.Sound, apart: true}}}, eth, hints{}, "let UDP ports"},
 		"it has left":               {Stats{Expected: 2, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, left: true}}}, eth, hints{}, "start processor 2 again"},
 		"one of two waits":          {Stats{Expected: 3, Present: 1, Others: []OtherProcessor{{ID: 2, Expected: true, contact: member.Sound}, {ID: 3, Expected: true}}}, eth, hints{}, "start processor 3;"},
@@ -42,7 +43,7 @@ func TestAdvice(t *testing.T) {
 		"multicast fails":           {Stats{Expected: 2, Present: 2, Others: []OtherProcessor{{ID: 2, Expected: true, Present: true, copies: true}}}, eth, hints{}, "repair the multicast: that of processor 2 does not arrive"},
 		"settings differ":           {Stats{Expected: 2, Present: 2, Others: []OtherProcessor{{ID: 2, Expected: true, Present: true, differs: "has detect = 2s"}}}, eth, hints{}, "processor 2 has detect = 2s"},
 		"own id is used twice":      {others(member.Silent), eth, hints{duplicate: "id 1 is used at"}, "id 1 is used at"},
-		"wrong interface":           {others(member.Silent), eth, hints{}, "check that 10.0.0.1 is this host's address in their network (bind, interface), check that they have the same multicast address, 239.192.7.1:5500, let UDP"},
+		"wrong interface":           {others(member.Silent), eth, hints{}, "check that 10.0.0.1 is this host's address in their network (bind or interface, or the nodelist in corosync.conf), check that they have the same multicast address, 239.192.7.1:5500, let UDP"},
 		"refused, but lost":         {Stats{Others: []OtherProcessor{{ID: 2, LastHeard: time.Unix(1, 0)}}}, eth, foreign, "start the others"},
 		"loopback":                  {others(member.Silent), lo, hints{}, "set bind"},
 		"no key":                    {others(member.Silent), lo, hints{noKey: true}, "start processor 2; without a key, processors find each other on one host only"},
@@ -51,6 +52,39 @@ func TestAdvice(t *testing.T) {
 	} {
 		if got := c.s.advise(&c.f, c.hints); !strings.Contains(got, c.want) || got != "" && c.want == "" {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestAdviceSaysWhatBecameOfAMember(t *testing.T) {
+	eth := sock.Info{Local: netip.MustParseAddrPort("10.0.0.9:5501"), Peers: 2}
+	lo := sock.Info{Local: netip.MustParseAddrPort("127.0.0.1:5509"), Peers: 2, Loopback: true}
+	listed := hints{noKey: true, listsAll: true, silentPeers: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:5501")}}
+	then := time.Unix(1, 0)
+	crashed := func(id ProcessorID) OtherProcessor { return OtherProcessor{ID: id, LastHeard: then, crashed: true} }
+	silent := func(id ProcessorID) OtherProcessor { return OtherProcessor{ID: id, LastHeard: then} }
+	expected := func(o OtherProcessor) OtherProcessor { o.Expected = true; return o }
+	for _, c := range []struct {
+		expected int
+		others   []OtherProcessor
+		f        sock.Info
+		hints    hints
+		want     string // the beginning of the advice
+	}{
+		{2, []OtherProcessor{crashed(1)}, lo, listed, "processor 1 has crashed: start it again"},
+		{0, []OtherProcessor{crashed(1)}, eth, hints{isNew: true}, "processor 1 has crashed: start it again"},
+		{3, []OtherProcessor{crashed(1), crashed(2)}, eth, hints{}, "processors 1 and 2 have crashed: start them again"},
+		{2, []OtherProcessor{expected(silent(1))}, lo, listed, "processor 1 is silent: start processor 1; no other processor answers at 127.0.0.1:5501"},
+		{2, []OtherProcessor{expected(silent(1))}, eth, hints{}, "processor 1 is silent: start processor 1; if processors do not find each other, let UDP"},
+		{3, []OtherProcessor{crashed(1), silent(2)}, lo, listed, "processor 1 has crashed, and processor 2 is silent: start 2 more"},
+		{3, []OtherProcessor{expected(crashed(1)), {ID: 2, Expected: true}}, eth, hints{}, "processor 1 has crashed: start processors 1 and 2;"},
+		{2, []OtherProcessor{{ID: 1, Expected: true}, crashed(7)}, lo, listed, "start processor 1;"},
+		{2, nil, lo, hints{noKey: true, mostMembers: 2}, "a former member has left, has crashed or is silent: start one more processor"},
+	} {
+		s := Stats{Expected: c.expected, Present: 1, Others: c.others}
+		got := s.advise(&c.f, c.hints)
+		if !strings.HasPrefix(got, c.want) || strings.Contains(got, "in peers") || strings.Contains(got, "key") || strings.Contains(got, "set bind") {
+			t.Errorf("%q, want %q", got, c.want)
 		}
 	}
 }
@@ -77,12 +111,16 @@ func TestAdviceNamesTheSilentPeers(t *testing.T) {
 		"its own address":   {Config{Peers: peers(1, 2)}, nil, "answers at 10.0.0.1:5501:"},
 		"a name":            {Config{PeerNames: []string{"seed:5501"}}, nil, "answers at 10.0.0.1:5501:"},
 		"one of two":        {Config{Peers: peers(3, 1), PeerNames: []string{"seed:5501"}}, third, "answers at 10.0.0.1:5501:"},
-		"many":              {Config{Peers: peers(3, 4, 5, 6, 7, 8, 9)}, nil, "10.0.0.7:5501 and 2 more:"},
+		"many":              {Config{Peers: peers(3, 4, 5, 6, 7, 8, 9)}, nil, "10.0.0.7:5501 and 2 more; if"},
+		"all are listed":    {Config{Peers: peers(1, 2, 3, 4)}, third, "answers at 10.0.0.1:5501, 10.0.0.4:5501; if"},
+		"all but one":       {Config{Peers: peers(1, 2, 3), PeerNames: []string{"seed:5501"}}, third, "list all hosts in peers"},
 		"all peers answer":  {Config{Peers: peers(3)}, third, ""},
 		"multicast is used": {Config{Peers: peers(1), Multicast: netip.MustParseAddrPort("239.192.7.1:5500")}, nil, ""},
 	} {
 		s := Stats{Expected: 4, Present: 1 + len(c.others), Others: c.others}
-		got := s.advise(&sock.Info{Local: link.Local, Peers: 1}, hints{silentPeers: s.silentPeers(&c.config, peers(1), []sock.LinkInfo{link})})
+		links := []sock.LinkInfo{link}
+		h := hints{silentPeers: s.silentPeers(&c.config, peers(1), links), listsAll: s.listsAll(&c.config, peers(1), links)}
+		got := s.advise(&sock.Info{Local: link.Local, Peers: 1}, h)
 		if !strings.Contains(got, c.want) || c.want == "" && strings.Contains(got, "peers") {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
