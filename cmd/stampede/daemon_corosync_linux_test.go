@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 
+	"stampede/internal/daemon"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -91,9 +93,9 @@ func TestReloadAppliesOrNamesEachChange(t *testing.T) {
 	first.await(t, "kind=regular", "members=2")
 
 	flags := write("11", newKey+";cluster_name: other")
-	want(run(t, append([]string{"config", "check"}, flags...)...), "cluster differs from the running daemon", "good")
-	want(run(t, "reload", "--socket", dir+"/11"), "cannot change cluster")
-	want(run(t, "status", "--socket", dir+"/11"), "needs restart cluster", "reload failed")
+	want(run(t, append([]string{"config", "check"}, flags...)...), "cluster (cluster_name in corosync.conf) differs from the running daemon", daemon.StopAllHosts, "good")
+	want(run(t, "reload", "--socket", dir+"/11"), "cannot change cluster", daemon.StopAllHosts)
+	want(run(t, "status", "--socket", dir+"/11"), "needs restart cluster", "reload failed", daemon.StopAllHosts)
 
 	write("11", newKey)
 	run(t, "reload", "--socket", dir+"/11")
@@ -104,4 +106,26 @@ func TestReloadAppliesOrNamesEachChange(t *testing.T) {
 	second.signal(t, syscall.SIGTERM)
 	second.end()
 	start("12", newKey).await(t, "kind=regular", "members=2")
+}
+
+// The node list has given id 22 to the host 127.0.0.3, and its predecessor starts first.
+func TestRemovedHostStaysOutOfAStrictCluster(t *testing.T) {
+	t.Parallel()
+	dir, port := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 1)[0].Port()
+	start := func(name, id, second string) *watched {
+		text := fmt.Sprintf("totem {;version: 2;token: 60000;cluster_name: c%d;block_unlisted_ips: yes;interface {;mcastport: %[1]d;};};nodelist {;"+
+			"node {;nodeid: 21;ring0_addr: 127.0.0.1;};node {;nodeid: 22;ring0_addr: %s;};}", port, second)
+		path := filepath.Join(dir, name)
+		testenv.Must(t, os.WriteFile(path+".conf", []byte(strings.ReplaceAll(text, ";", "\n")), 0o600))
+		return watch(t, program(t, "daemon", "--corosync-conf", path+".conf", "--id", id, "--daemon-socket", path))
+	}
+	first, removed := start("first", "21", "127.0.0.3"), start("removed", "22", "127.0.0.2")
+	first.await(t, "127.0.0.2", "is ignored")
+	rig.Until(t, "status names the removed host", func() bool {
+		s := daemonStatus(t, dir+"/first")
+		return s.Present == 1 && strings.Contains(s.Advice, fmt.Sprintf("127.0.0.2:%d is ignored", port))
+	})
+	removed.signal(t, syscall.SIGKILL) // only one daemon on a machine can have the id
+	removed.end()
+	start("successor", "22", "127.0.0.3").await(t, "kind=regular", "members=2")
 }

@@ -41,6 +41,7 @@
 //	limits.go      sizes and times on the way of an event; records.go converts events to records
 //	admin.go       answers queries and commands; keys.go: those for the keys; control.go: the operator's side
 //	reload.go      applies new settings; stall.go withholds answers while the processor is stalled
+//	restart.go     which changes need a stop of all hosts
 //	corosync.go    the clients of Corosync's libraries; only with a corosync.conf
 //	counters.go    what operators see; http.go, metrics.go, visitors.go: for monitoring; loglimit.go limits the log
 package daemon
