@@ -1,7 +1,6 @@
 package wireshark
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -11,7 +10,6 @@ import (
 
 // A filter on debts must not find the mark.
 func TestMarkHasFieldsOfItsOwn(t *testing.T) {
-	testenv.NeedCommand(t, "tshark")
 	cases := []struct {
 		sender wire.ProcessorID
 		ack    wire.Ack
@@ -31,8 +29,7 @@ func TestMarkHasFieldsOfItsOwn(t *testing.T) {
 		acks = append(acks, b)
 		want = append(want, c.want+"\n")
 	}
-	file := testenv.TempFile(t, "acks.pcap", captureOf(t, acks))
-	out, err := exec.Command("tshark", "-X", "lua_script:stampede.lua", "-r", file, "-Y", "stampede", "-T", "fields", "-E", "separator=;",
+	out, err := testenv.Tshark(t, "stampede.lua", captureOf(t, acks), "-Y", "stampede", "-T", "fields", "-E", "separator=;",
 		"-e", "stampede.debt.owed", "-e", "stampede.mark.reading", "-e", "stampede.debt_or_mark.owed_or_reading").Output()
 	if err != nil || string(out) != strings.Join(want, "") {
 		t.Errorf("tshark: %v\n%s\nwant\n%s", err, out, strings.Join(want, ""))
