@@ -178,12 +178,7 @@ func (f *flood) checkDebts() {
 		return
 	}
 	w.t.Logf("longest unrelated call %v, backlog %d, work %v", f.longestCall, f.backlog, f.worked)
-	const roundTrips = 40 // A Flush can need so many to take a full send queue through the smallest window.
-	networkWait := roundTrips * 2 * f.faults.Delay
-	if f.faults.Loss > 0 {
-		networkWait += 100 * ms // Congestion control can slow a sender down for so long.
-	}
-	if f.longestCall > unrelatedWait+networkWait {
+	if f.longestCall > unrelatedWait+networkWait(f.faults) {
 		w.fault("%v has waited for %v, although its readers keep up; the flood was for %v", f.unrelated, f.longestCall, first)
 	}
 	if f.pauses {
@@ -197,17 +192,27 @@ func (f *flood) checkDebts() {
 	}
 }
 
+// networkWait returns how long a call can wait for a network with these faults.
+func networkWait(faults evstest.Faults) time.Duration {
+	const roundTrips = 40 // A Flush can need so many to take a full send queue through the smallest window.
+	wait := roundTrips * 2 * faults.Delay
+	if faults.Loss > 0 {
+		wait += 100 * ms // Congestion control can slow a sender down for so long.
+	}
+	return wait
+}
+
 // backlogLimit returns the queue of the first server, and for each requester its send queue and two shares of the history.
 // The second share is for what a requester sends before it learns of its debt.
-func (f *flood) backlogLimit() int {
-	g := f.servers[0].in
+func (p *pipeline) backlogLimit() int {
+	g := p.servers[0].in
 	history := math.MaxInt
-	for _, h := range f.w.hosts {
+	for _, h := range p.w.hosts {
 		history = min(history, h.config.Limits.HistoryBytes)
 	}
-	share := history / 2 / len(f.w.hosts)
+	share := history / 2 / len(p.w.hosts)
 	limit := cmp.Or(g.options.QueueBytes, g.host.config.Limits.HistoryBytes/8)
-	for _, h := range f.requesters {
+	for _, h := range p.requesters {
 		limit += h.sendQueueBytes() + 2*share
 	}
 	return limit

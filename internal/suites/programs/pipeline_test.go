@@ -2,6 +2,7 @@ package programs
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -43,6 +44,7 @@ type pipeline struct {
 
 	requesters []*host   // hosts of the requesters
 	began      time.Time // time at which they began to send
+	readsLate  bool      // whether one of them reads its replies only after its last request, which is a cycle
 }
 
 func (w *world) openPipeline() *pipeline {
@@ -69,6 +71,8 @@ func (w *world) openPipeline() *pipeline {
 				from: groups[stage], to: groups[stage+1], ratio: ratio, budget: budget,
 				work: pick(r, 0, ms, ms), workers: pick(r, 0, 0, 0, 1, 4),
 			}
+			// A call with a deadline below stuckTimeout is never blocked, so a cycle would last for as long as it is repeated.
+			plan.deadline = pick(ownSource(fmt.Sprint("deadline ", len(p.servers))), 0, 0, 0, 250*ms, 350*ms, time.Second)
 			plan.otherHandle = plan.workers > 0 && oneIn(r, 3)
 			p.servers = append(p.servers, w.openServer(pick(r, w.hosts...), plan, drawForm(r), drawServerOptions(r, plan)))
 		}
@@ -118,6 +122,7 @@ func (p *pipeline) drawRequests(requesters int) burst {
 // requestBeforeReading starts a requester that reads the replies only after its last request, or after ErrWouldBlock.
 func (p *pipeline) requestBeforeReading(at *host, b burst) {
 	w := p.w
+	p.readsLate = true
 	g := w.openIdle(at, evs.HandleOptions{}, habits{way: byReceive, batch: 64}, groups[p.stages])
 	g.startSending(func() (err error) {
 		for bytes := 0; bytes < b.bytes && err == nil; {
@@ -177,9 +182,9 @@ func (p *pipeline) isHeldUpByServer(s *server, c call) bool {
 	})
 }
 
-// checkRefusals checks that servers have got ErrWouldBlock only where docs/known-faults.md admits it: while another
-// goroutine was slow to read. Where debts do not suffice, a stuck server is a reason too, and so is a backlog that is too
-// long for a copy.
+// checkRefusals checks that servers have got ErrWouldBlock only where docs/known-faults.md admits it. Without a cycle,
+// they never may. In a cycle, they may while another goroutine was slow to read. Where debts do not suffice, a stuck server
+// is a reason too, and so is a backlog that is too long for a copy.
 func (p *pipeline) checkRefusals(named map[name]*message) {
 	needsStuckCalls := p.needsStuckCalls()
 	for _, s := range p.servers {
@@ -187,7 +192,10 @@ func (p *pipeline) checkRefusals(named map[name]*message) {
 		if s.workers == 0 {
 			own = s.in // It cannot pause during its own call.
 		}
-		pauseEnd := p.lastPause(own)
+		var pauseEnd time.Time
+		if needsStuckCalls || p.readsLate {
+			pauseEnd = p.lastPause(own)
+		}
 		var previous time.Time
 		for _, call := range s.refusals {
 			isRepeat := call.ended.Sub(previous) < stuckTimeout // Such an error comes at once, so that the server does not crawl.
@@ -199,7 +207,7 @@ func (p *pipeline) checkRefusals(named map[name]*message) {
 			backlog := s.out.greatestBacklog(named, received, call.at)
 			backlog += backlog / 7 // The processor also counts the record that it has for each datagram.
 			if limit := copiedHistories * s.out.host.config.Limits.HistoryBytes; backlog < limit || !needsStuckCalls {
-				p.w.fault("%v gets ErrWouldBlock from a call at %v that took %v, although all others read, and at most %d of %d bytes were waiting",
+				p.w.fault("%v gets ErrWouldBlock from a call at %v that took %v, although no pause in a cycle explains it, and at most %d of %d bytes were waiting",
 					s, call.began.Sub(p.began), call.took(), backlog, limit)
 				break
 			}

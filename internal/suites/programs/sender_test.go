@@ -324,6 +324,13 @@ func (g *program) endLoan(number uint64) {
 	}
 }
 
+// hasLoans reports whether an event Released is still to come.
+func (g *program) hasLoans() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.loans) > 0
+}
+
 // membership is the time for which a handle has joined a group. Its fields are logical times around Join and Leave.
 type membership struct {
 	group                   evs.Group

@@ -1,6 +1,7 @@
 package programs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -15,19 +16,15 @@ import (
 
 // These are the bounds of "Write a server" in docs/promises.md.
 const (
-	// stuckTimeout is how long a call waits for its own program to receive, before the handle's backlog is copied. It
-	// fails with ErrWouldBlock if it then has to wait as long again.
+	// stuckTimeout is how long a call waits until it is blocked. If it then waits as long again for its own program to
+	// receive, the handle's backlog is copied, or the call fails with ErrWouldBlock. No copy comes sooner.
 	stuckTimeout = 200 * ms
-
-	// shortStuckTimeout is the least wait before a copy, for a program that has gone on after the last one.
-	shortStuckTimeout = 10 * ms
 
 	// copiedHistories is the backlog at which those copies end, in units of Limits.HistoryBytes.
 	copiedHistories = 4
 )
 
-// maxReplies limits the messages that answer one request. The processor takes a program with many more for a flood, whose
-// stuck calls get no short timeout.
+// maxReplies limits the messages that answer one request.
 const maxReplies = 3
 
 // server is the part of a program that answers messages. After ErrWouldBlock it drops its replies until it has received again.
@@ -60,6 +57,7 @@ type serverPlan struct {
 	work        time.Duration // time that it needs for each 50 kB of requests
 	workers     int           // 0 if the receiving goroutine sends
 	otherHandle bool          // whether the workers send with another handle than the one that receives
+	deadline    time.Duration // time after which it gives up a call, and repeats it; 0 = never
 }
 
 // call is the record of a call to send or flush.
@@ -183,13 +181,13 @@ func (s *server) answer(b *burst, size int) {
 		rest -= n
 		way := pick(b.rand, byGroups, byGroups, byConfirmed, byZeroCopy)
 		d := g.newDraft(b, way, []evs.Group{s.to}, n)
-		if !s.call(n, func() error { return g.mcast(g.w.ctx, d) }) {
+		if !s.call(n, func(ctx context.Context) error { return g.mcast(ctx, d) }) {
 			return
 		}
 		g.noteAccepted(d)
 	}
 	if oneIn(b.rand, 100) && s.maySend() {
-		s.call(0, func() error { return g.h.Flush(g.w.ctx) })
+		s.call(0, g.h.Flush)
 	}
 }
 
@@ -200,20 +198,20 @@ func (s *server) maySend() bool {
 }
 
 // call makes a call that sends so many bytes, records its result, and reports whether it has succeeded.
-func (s *server) call(bytes int, f func() error) bool {
+func (s *server) call(bytes int, f func(context.Context) error) bool {
 	w := s.out.w
 	s.mu.Lock()
 	hadWaited := s.hasWaited
 	s.mu.Unlock()
 	began := time.Now()
-	err := f()
+	err := s.repeat(f)
 	c := call{began: began, ended: time.Now(), at: w.clock.Add(1)}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endedAt = c.ended
-	s.hasWaited = s.hasWaited || c.took() >= shortStuckTimeout
 	if c.took() >= stuckTimeout {
+		s.hasWaited = true
 		s.stuck = append(s.stuck, c)
 		if hadWaited {
 			s.uncopied = append(s.uncopied, c)
@@ -231,8 +229,29 @@ func (s *server) call(bytes int, f func() error) bool {
 	return err == nil
 }
 
+// repeat calls f until it returns before the server's deadline.
+func (s *server) repeat(f func(context.Context) error) error {
+	w := s.out.w
+	if s.deadline == 0 {
+		return f(w.ctx)
+	}
+	for {
+		began := time.Now()
+		ctx, cancel := context.WithTimeout(w.ctx, s.deadline)
+		err := f(ctx)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+		if took := time.Since(began); took != s.deadline { // Simulated time is exact.
+			w.fault("%v: a call with a deadline of %v gives up after %v", s, s.deadline, took)
+			return err
+		}
+	}
+}
+
 func (s *server) String() string {
-	return fmt.Sprintf("the server with %d workers, a ratio of %v and %v", s.workers, s.ratio, s.in)
+	return fmt.Sprintf("the server with %d workers, a ratio of %v, a deadline of %v and %v", s.workers, s.ratio, s.deadline, s.in)
 }
 
 // drawForm draws the guarantees and the contents of messages, and leaves the rest of the burst to the caller.

@@ -49,10 +49,8 @@ func drawShared(r *rand.Rand, hosts int) evs.Config {
 		Protocol:       evs.Protocol{Checksum: pick(r, evs.SwitchAuto, evs.SwitchAuto, evs.SwitchOff)},
 		Logger:         slog.New(slog.DiscardHandler),
 	}
-	if oneIn(r, 6) { // Only these settings let McastZeroCopy send without a copy.
-		c.Secret = nil
-		c.Compress = evs.CompressNone
-		c.Limits.MaxMessageBytes = batch.DefaultMinLendBytes + 9000
+	if oneIn(r, 6) {
+		allowLending(&c)
 	}
 	if oneIn(r, 3) {
 		for i := range hosts {
@@ -64,10 +62,17 @@ func drawShared(r *rand.Rand, hosts int) evs.Config {
 	return c
 }
 
+// allowLending chooses the only settings that let McastZeroCopy send without a copy.
+func allowLending(c *evs.Config) {
+	c.Secret = nil
+	c.Compress = evs.CompressNone
+	c.Limits.MaxMessageBytes = batch.DefaultMinLendBytes + 9000
+}
+
 // drawConfig draws the settings of one host. Memory is mostly as scarce as package evs and c allow.
 func drawConfig(r *rand.Rand, c evs.Config) evs.Config {
 	hosts, l := c.Expect.Count, &c.Limits
-	l.HistoryBytes = core.LeastHistory(hosts) * pick(r, 1, 1, 4)
+	l.HistoryBytes = max(l.HistoryBytes, core.LeastHistory(hosts)*pick(r, 1, 1, 4))
 	l.ReassemblyBytes = max(l.ReassemblyBytes, core.LeastReassembly(hosts, l.MaxMessageBytes)*pick(r, 1, 1, 1, 2))
 	l.WindowBytes = pick(r, 0, 0, 100_000)
 	l.SendQueueBytes = pick(r, 0, 128<<10, 300_000)
