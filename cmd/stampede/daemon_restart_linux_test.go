@@ -68,6 +68,9 @@ func TestChangeOfASharedSettingAsksToStopAllHosts(t *testing.T) {
 	write(1, 0, "max-message = 100000")
 	want(true, check, reload, status)
 	first.await(t, "level=WARN", "agree on max-message")
+	if o := run(t, reload...); !strings.Contains(o.stdout, "stop all hosts first") {
+		t.Errorf("the standard output asks for a restart of one host: %s", o.stdout)
+	}
 	write(1, 2, "") // other ports
 	want(true, check, reload, status)
 }
