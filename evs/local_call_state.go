@@ -5,8 +5,8 @@ package evs
 //
 //	waiting ──stuckTimeout──> blocked <──> in a cycle ──stuckTimeout──> stuck
 //
-// So a call that waits for any reader but its own is never stuck, however long that takes. This file knows only the facts
-// that it is given.
+// So a call that waits for any reader but its own is never stuck, however long that takes. A call that follows a blocked one
+// can begin as blocked; see firstState. This file knows only the facts that it is given.
 
 // stuckTimeout is the time, in ns, for which a call is waiting before it is blocked, and in a cycle before it is stuck.
 const stuckTimeout = 200_000_000
@@ -33,7 +33,7 @@ type callFacts struct {
 
 	relievedAt       int64 // time of the handle's last relief
 	hasReceivedSince bool  // whether the program has received since that relief
-	timedOutAt       int64 // time at which the context of a blocked call of the handle has last ended
+	timedOutAt       int64 // time at which the context of a call has last ended, after that had waited for stuckTimeout
 
 	waitsForItself bool // whether the handle's own backlog keeps its processor from sending
 }

@@ -74,7 +74,8 @@ func TestBlockedReaderIsNotSilent(t *testing.T) {
 		{lag{idle: silentTimeout - 1}, readerReading},
 		{lag{idle: silentTimeout}, readerSilent},
 		{lag{idle: silentTimeout, blockedUntil: 11}, readerBlocked},
-		{lag{blockedUntil: 10}, readerReading},
+		{lag{blockedUntil: 11, inCycle: true}, readerInCycle},
+		{lag{blockedUntil: 10, inCycle: true}, readerReading},
 	} {
 		if got := c.lag.state(10); got != c.want {
 			t.Errorf("%+v: the reader is %v, want %v", c.lag, got, c.want)

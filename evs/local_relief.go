@@ -2,7 +2,7 @@ package evs
 
 import "stampede/wire"
 
-// A relief helps a handle whose call is stuck: the checks copy its backlog whatever else forbids that, and forgive the
+// A relief helps a handle whose call is stuck: the checks copy its backlog even if that makes no debts, and forgive the
 // debts in its cycle. That lengthens the backlog, so each further relief must be earned. This file decides when a relief is
 // granted, and how long it lasts. It knows only the facts that it is given.
 
@@ -50,8 +50,9 @@ func (r *relief) applies(lastPass int64) bool {
 	return r.granted.at != 0 && r.neededAt == lastPass
 }
 
-// noteCall notes that a call waits behind the message with this number. It needs the relief if it has waited since before
-// that, or if the processor has yet to send most of its share of so many datagrams. A program that receives needs none.
+// noteCall notes that a call waits behind the message with this number, and whether it needs the relief. The stuck call
+// does. So do later ones until the processor has sent most of its share, which has so many datagrams: the program's next
+// replies would otherwise be stuck at once. The need ends when the program receives, because that reduces the backlog.
 func (r *relief) noteCall(now progress, number uint64, share int64) {
 	isUnfinished := number <= r.granted.accepted || now.sent-r.granted.sent < share*3/4
 	if isUnfinished && now.received == r.granted.received && now.at-r.granted.at < reliefTime {

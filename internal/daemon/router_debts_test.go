@@ -2,12 +2,14 @@ package daemon
 
 import (
 	"fmt"
+	"runtime"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"stampede/evs"
 	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // A client with OverflowBlock that does not read makes its sender wait after about one share of the history. That must not
@@ -37,4 +39,38 @@ func TestMessagesOfAnyLengthToAPausedClientAreADebt(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The client floods its own group, and reads steadily on another goroutine. If the daemon saw its progress only in
+// large steps, the client would look blocked, and reliefs would let its backlog grow.
+func TestSlowClientWithARingDoesNotLookBlocked(t *testing.T) {
+	testenv.NotShort(t)
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has rings")
+	}
+	const history, size = 8 << 20, 10_000
+	bubble.Run(t, func(t *testing.T) {
+		c := testConfig(t)
+		c.Limits = evs.Limits{HistoryBytes: history, SendQueueBytes: 128 << 10, MaxMessageBytes: size}
+		r := serve(t, startProcessor(t, c), ServerOptions{})
+		client := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock})
+		var unread atomic.Int64
+		go func() {
+			for payload := make([]byte, size); client.McastJoined(t.Context(), evs.Agreed, payload) == nil; {
+				unread.Add(size)
+			}
+		}()
+		go func() {
+			for range client.Events(t.Context()) {
+				unread.Add(-size)
+				time.Sleep(50 * time.Millisecond)
+			}
+		}()
+		time.Sleep(3 * time.Second)
+		before := unread.Load()
+		time.Sleep(20 * time.Second)
+		if after := unread.Load(); after > before+history/8 {
+			t.Errorf("the backlog has grown from %d to %d bytes", before, after)
+		}
+	})
 }

@@ -140,6 +140,20 @@ func TestServerOfAVerySlowClientDropsNothingAndStaysOpen(t *testing.T) {
 	})
 }
 
+// Its calls are blocked nearly all the time, but they wait for nobody else.
+func TestProgramThatRetriesWithoutReceivingIsClosedInTime(t *testing.T) {
+	runHosts(t, 2, small, evs.CompressNone, func(w *hosts) {
+		h, began := w.join(0, evs.HandleOptions{}, named("own")...), time.Now()
+		var err error
+		for payload := make([]byte, 10_000); (err == nil || errors.Is(err, evs.ErrWouldBlock)) && time.Since(began) < 35*time.Second; {
+			err = h.McastJoined(w.ctx, evs.Agreed, payload)
+		}
+		if !errors.Is(err, evs.ErrSlow) {
+			t.Errorf("after %v, the send returns: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestServerWithADeadlineGetsOverABurstOfItsOwnHost(t *testing.T) {
 	runHosts(t, 2, small, evs.CompressNone, func(w *hosts) {
 		w.read(0, "requests", w.answerWithin(300*time.Millisecond))
