@@ -63,6 +63,8 @@ func (r *relief) noteCall(now progress, number uint64, share int64) {
 // reliefFacts is what is known of the handle of a stuck call.
 type reliefFacts struct {
 	mayGrow  bool // whether its backlog is short enough for another copy
+	isRouted bool // whether its program is a client of a daemon
+	viaDebts bool // whether the call waits through debts, and not only for deliveries that the handle holds
 	isRemote bool // whether the call's cycle has another member
 
 	isFirst     bool // whether the handle has had no relief; otherwise the next three are about the last one
@@ -72,9 +74,10 @@ type reliefFacts struct {
 }
 
 // factsFor returns the facts for a call that is stuck in a cycle, which may be empty.
-func (r *relief) factsFor(now progress, c cycle, mayGrow bool) reliefFacts {
+func (r *relief) factsFor(now progress, c cycle, mayGrow, isRouted bool) reliefFacts {
 	return reliefFacts{
-		mayGrow: mayGrow, isRemote: c.isRemote, isFirst: r.granted.at == 0, wasRemote: r.cycle.isRemote,
+		mayGrow: mayGrow, isRouted: isRouted, viaDebts: len(c.debtors) > 0, isRemote: c.isRemote,
+		isFirst: r.granted.at == 0, wasRemote: r.cycle.isRemote,
 		hasReceived: now.received != r.granted.received, hasSent: now.sent != r.granted.sent,
 	}
 }
@@ -88,6 +91,9 @@ func (f reliefFacts) earnRelief() bool {
 		return true
 	case f.isRemote && !f.hasSent: // That member was forgiven, and still does not read.
 		return false
+	case f.isRouted && !f.viaDebts && f.hasSent:
+		// Buffers hide that a client has gone on, and it gets no error that would end the wait of all senders.
+		return true
 	}
 	return f.hasReceived
 }

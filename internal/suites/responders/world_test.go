@@ -205,7 +205,7 @@ func (w *world) handle(host int, o evs.HandleOptions, groups []evs.Group) *evs.H
 }
 
 func (w *world) responderHandle(host int, groups []evs.Group) *evs.Handle {
-	o := evs.HandleOptions{WhenFull: w.whenFull}
+	o := evs.HandleOptions{WhenFull: w.whenFull, SocketOnly: w.socketOnly}
 	if !w.daemon {
 		return w.handle(host, o, groups)
 	}
