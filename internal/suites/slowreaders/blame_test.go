@@ -11,6 +11,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/friend"
 )
 
 // stop opens a handle that never receives. Its process ID is 100 times that of its processor.
@@ -73,11 +74,8 @@ func TestEachSenderNamesItsOwnSlowReader(t *testing.T) {
 				if got, want := w.processors[3].Stats().SlowReaders, (evs.SlowReader{Handle: a.ID(), Name: "a", PID: 300}); got[0] != want {
 					w.t.Errorf("the slow reader is %+v, want %+v", got[0], want)
 				}
-				for id, want := range map[evs.ProcessorID]string{1: "processor 3 holds back all sends of this processor", 3: `"a" (process 300`} {
-					if advice := w.processors[id].Stats().Advice; !strings.Contains(advice, want) {
-						w.t.Errorf("the advice of %d is %q, want %q in it", id, advice, want)
-					}
-				}
+				w.wantAdvice(1, "processor 3 holds back all sends of this processor")
+				w.wantAdvice(3, `"a" (process 300`)
 			})
 		})
 	}
@@ -130,6 +128,12 @@ func TestWhoIsBlamed(t *testing.T) {
 			finish(w, messageBytes)
 		}, "3 has a, 4 waits for [3]"},
 		{"nobody in a flood to a fast reader", 4, func(w *world) { w.read(1, 5e6); w.send(2, flood) }, ""},
+		{"nobody in a flood to many handles", 4, func(w *world) {
+			for range 50 {
+				w.read(1, 5e6)
+			}
+			w.send(2, flood)
+		}, ""},
 		{"nobody on a slow network", 4, func(w *world) {
 			finish(w, queueBytes+share*6/10)
 			w.Disturb(evstest.Faults{Delay: 300 * time.Millisecond})
@@ -142,6 +146,70 @@ func TestWhoIsBlamed(t *testing.T) {
 				w.wantBlame(c.want)
 			})
 		})
+	}
+}
+
+// A server that only waits for its slow client is a slow reader, too. The advice must lead past it.
+func TestAdviceLeadsPastAServerToItsSlowClient(t *testing.T) {
+	const (
+		endClient = `"client" (process %d00) of this processor: speed it up, or end it`
+		server    = `"server" (process 200) of this processor: `
+	)
+	for _, c := range []struct {
+		name        string
+		client      evs.ProcessorID
+		otherHandle bool
+		want        string
+	}{
+		{"elsewhere", 3, false, "it waits for its own sends, so look at processor 3 first"},
+		{"elsewhere, with another handle", 3, true, "if its program also sends, look at processor 3 first"},
+		{"on the same processor", 2, false, "it waits for its own sends, so look at the other slow readers first"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			run(t, 4, patient(4), func(w *world) {
+				w.stop(c.client, "client", other)
+				in := &reader{Handle: w.stop(2, "server", work)}
+				out := in.Handle
+				if c.otherHandle {
+					out = w.open(2, evs.HandleOptions{})
+				}
+				w.programs.Go(func() {
+					w.receive(in, 1e9, func(*evs.Event) { out.McastGroups(w.ctx, evs.Agreed, other, make([]byte, messageBytes)) })
+				})
+				w.send(1, flood)
+				time.Sleep(7 * time.Second)
+				w.wantAdvice(1, "processor 2 holds back all sends")
+				w.wantAdvice(2, server+c.want)
+				w.wantAdvice(c.client, fmt.Sprintf(endClient, c.client))
+			})
+		})
+	}
+}
+
+func (w *world) wantAdvice(id evs.ProcessorID, want string) {
+	w.t.Helper()
+	if advice := w.processors[id].Stats().Advice; !strings.Contains(advice, want) {
+		w.t.Errorf("the advice of %d is %q, want %q in it", id, advice, want)
+	}
+}
+
+// Without debts, and with compressed messages, the reader's processor keeps the datagrams instead of reporting debts.
+func TestReaderThatKeepsDatagramsIsBlamed(t *testing.T) {
+	for name, adjust := range map[string]func(*evs.Config){
+		"without debts": func(c *evs.Config) { friend.Field(c).NoDebts = true },
+		"compressed":    func(c *evs.Config) { c.Compress = evs.CompressS2 },
+	} {
+		for _, members := range []int{3, 10} {
+			t.Run(fmt.Sprint(name, " ", members), func(t *testing.T) {
+				run(t, members, func(c *evs.Config) { patient(members)(c); adjust(c) }, func(w *world) {
+					w.stop(3, "a", work)
+					w.read(3, 1e12)
+					w.stop(1, "idle", other)
+					w.send(2, flood)
+					w.wantBlame("2 waits for [3], 3 has a")
+				})
+			})
+		}
 	}
 }
 
