@@ -74,7 +74,7 @@ func TestEachSenderNamesItsOwnSlowReader(t *testing.T) {
 				if got, want := w.processors[3].Stats().SlowReaders, (evs.SlowReader{Handle: a.ID(), Name: "a", PID: 300}); got[0] != want {
 					w.t.Errorf("the slow reader is %+v, want %+v", got[0], want)
 				}
-				w.wantAdvice(1, "processor 3 holds back all sends of this processor")
+				w.wantAdvice(1, "all sends of this processor wait for a slow reader at processor 3")
 				w.wantAdvice(3, `"a" (process 300`)
 			})
 		})
@@ -178,7 +178,7 @@ func TestAdviceLeadsPastAServerToItsSlowClient(t *testing.T) {
 				})
 				w.send(1, flood)
 				time.Sleep(7 * time.Second)
-				w.wantAdvice(1, "processor 2 holds back all sends")
+				w.wantAdvice(1, "wait for a slow reader at processor 2")
 				w.wantAdvice(2, server+c.want)
 				w.wantAdvice(c.client, fmt.Sprintf(endClient, c.client))
 			})
