@@ -45,7 +45,7 @@ func floodDuringAChange(t *testing.T, c *evstest.Cluster, failureTimeout time.Du
 		config.StartTogether = true
 		config.FailureTimeout = failureTimeout
 		config.Limits.HistoryBytes = history
-		config.Limits.WindowBytes = share / 2 // The flooder sends a window before it can learn of any debt.
+		config.Limits.WindowBytes = share / 2             // The flooder sends a window before it can learn of any debt.
 		config.Protocol.CongestionControl = evs.SwitchOff // It would let the flooder send only little until the change.
 		if id == compressorID {
 			config.Compress = evs.CompressS2

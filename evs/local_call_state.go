@@ -33,7 +33,7 @@ type callFacts struct {
 
 	relievedAt       int64 // time of the handle's last relief
 	hasReceivedSince bool  // whether the program has received since that relief
-	timedOutAt       int64 // time at which the context of a call has last ended, after that had waited for stuckTimeout
+	failedAt         int64 // time of the last ErrWouldBlock, or of a deadline that ended a call after stuckTimeout or more
 
 	waitsForItself bool // whether the handle's own backlog keeps its processor from sending
 }
@@ -43,8 +43,9 @@ func (f *callFacts) firstState() callState {
 	// If each call of a long burst had to be waiting first, the program would crawl.
 	goesOn := f.relievedAt != 0 && f.hasReceivedSince && f.now-f.relievedAt < reliefTime
 
-	// If the calls of a program have deadlines below twice stuckTimeout, none of them would ever be stuck.
-	triesAgain := f.timedOutAt > f.relievedAt && f.now-f.timedOutAt < stuckTimeout
+	// If the calls of a program have deadlines below twice stuckTimeout, none of them would ever be stuck. And a server that
+	// drops the replies to a batch of events would take so long that it got ErrSlow.
+	triesAgain := f.failedAt > f.relievedAt && f.now-f.failedAt < stuckTimeout
 
 	if goesOn || triesAgain {
 		return callBlocked

@@ -14,9 +14,9 @@ func TestCallGoesThroughItsStates(t *testing.T) {
 		want           callState
 	}
 	for _, c := range []struct {
-		name       string
-		timedOutAt int64
-		passes     []pass
+		name     string
+		failedAt int64
+		passes   []pass
 	}{
 		{name: "it waits for itself", passes: []pass{
 			{at: 1000, inCycle: true, want: callWaiting}, {at: 1199, inCycle: true, want: callWaiting},
@@ -46,18 +46,18 @@ func TestCallGoesThroughItsStates(t *testing.T) {
 		{name: "the program goes on after a relief", passes: []pass{{at: 1000, relievedAt: 900, received: 1, want: callBlocked}}},
 		{name: "it has not received since", passes: []pass{{at: 1000, relievedAt: 900, want: callWaiting}}},
 		{name: "the relief was long ago", passes: []pass{{at: 1000, relievedAt: 600, received: 1, want: callWaiting}}},
-		{name: "the last call has timed out", timedOutAt: 900, passes: []pass{
+		{name: "the last call has failed", failedAt: 900, passes: []pass{
 			{at: 1000, inCycle: true, want: callInCycle}, {at: 1200, inCycle: true, want: callStuck},
 		}},
-		{name: "that was long ago", timedOutAt: 800, passes: []pass{{at: 1000, want: callWaiting}}},
-		{name: "that was before a relief", timedOutAt: 900, passes: []pass{{at: 1000, relievedAt: 950, want: callWaiting}}},
+		{name: "that was long ago", failedAt: 800, passes: []pass{{at: 1000, want: callWaiting}}},
+		{name: "that was before a relief", failedAt: 900, passes: []pass{{at: 1000, relievedAt: 950, want: callWaiting}}},
 	} {
 		const ms = int64(time.Millisecond)
 		var call waitingCall
 		for _, p := range c.passes {
 			call.advance(&callFacts{
 				now: p.at * ms, received: p.received, waitsForItself: p.inCycle,
-				relievedAt: p.relievedAt * ms, hasReceivedSince: p.received > 0, timedOutAt: c.timedOutAt * ms,
+				relievedAt: p.relievedAt * ms, hasReceivedSince: p.received > 0, failedAt: c.failedAt * ms,
 			})
 			if call.state != p.want {
 				t.Errorf("%s: at %d ms, the call is %v, want %v", c.name, p.at, call.state, p.want)

@@ -154,6 +154,19 @@ func TestProgramThatRetriesWithoutReceivingIsClosedInTime(t *testing.T) {
 	})
 }
 
+// A server that has taken a batch of events receives nothing while it drops their replies. That must not take 30 s.
+func TestCallAfterErrWouldBlockFailsInHalfTheTime(t *testing.T) {
+	runHosts(t, 2, small, evs.CompressNone, func(w *hosts) {
+		h, payload := w.join(0, evs.HandleOptions{}, named("own")...), make([]byte, 10_000)
+		for h.McastJoined(w.ctx, evs.Agreed, payload) == nil {
+		}
+		began := time.Now()
+		if err := h.McastJoined(w.ctx, evs.Agreed, payload); !errors.Is(err, evs.ErrWouldBlock) || time.Since(began) > 300*time.Millisecond {
+			t.Errorf("after %v, the send returns: %v", time.Since(began), err)
+		}
+	})
+}
+
 func TestServerWithADeadlineGetsOverABurstOfItsOwnHost(t *testing.T) {
 	runHosts(t, 2, small, evs.CompressNone, func(w *hosts) {
 		w.read(0, "requests", w.answerWithin(300*time.Millisecond))
