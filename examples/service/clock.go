@@ -61,7 +61,7 @@ func (c *Clock) start() {
 // run tells the others the time and hears theirs, until ctx or h ends. Each message is a byte that is 1 if the others should answer at once,
 // and the time in ns since 1970.
 func (c *Clock) run(ctx context.Context, h *evs.Handle, name string) error {
-	defer h.Close() // the cluster would wait for a handle that nobody receives from
+	defer h.Close() // senders would wait for a handle that nobody receives from
 	defer c.settle()
 	all := []evs.Group{evs.GroupNamed(name + "#time")}
 	tell := func(ask byte) {
