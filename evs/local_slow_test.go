@@ -428,12 +428,12 @@ func TestHungPrograms(t *testing.T) {
 			p, err := evs.New(config)
 			must(t, errors.Join(err, p.Start(t.Context())))
 			time.Sleep(time.Second) // until both are in one configuration
-			for i := range fewer(4, 2) {
+			for i := range fewer(6, 2) {
 				h, err := p.Handle(evs.HandleOptions{})
 				must(t, errors.Join(err, h.Join(t.Context(), news)))
-				if sendUntilBlocked(t, one, size, 12<<20) == 12<<20 {
-					t.Fatal("nobody waits for the program")
-				}
+				sendUntilBlocked(t, one, size, 7<<18) // nearly a share
+				must(t, one.Flush(t.Context()))
+				// The program receives before the messages are copied, so that their memory must be pinned.
 				if _, err := h.Receive(t.Context(), make([]evs.Event, 4000)); err != nil {
 					t.Fatal(err)
 				}
