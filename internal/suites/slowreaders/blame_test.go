@@ -203,7 +203,7 @@ func TestReaderThatKeepsDatagramsIsBlamed(t *testing.T) {
 			t.Run(fmt.Sprint(name, " ", members), func(t *testing.T) {
 				run(t, members, func(c *evs.Config) { patient(members)(c); adjust(c) }, func(w *world) {
 					w.stop(3, "a", work)
-					w.read(3, 1e12)
+					w.read(3, 1e9)
 					w.stop(1, "idle", other)
 					w.send(2, flood)
 					w.wantBlame("2 waits for [3], 3 has a")
