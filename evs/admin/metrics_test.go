@@ -69,7 +69,7 @@ func TestAlertsFireForEmbeddedProcessors(t *testing.T) {
 	testenv.NotShort(t)
 	testenv.NeedCommand(t, "promtool")
 	const scrapes = 13
-	values := map[string][]string{} // by series, with the label instance
+	values := map[string][]string{} // values of each series, whose name includes the label instance
 	var readersPage string
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var pages []http.Handler

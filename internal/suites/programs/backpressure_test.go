@@ -45,7 +45,7 @@ const (
 type chainPlan struct {
 	servers int // 0 if the client sends to the reader at the end
 	end     placement
-	pace    pace // of the reader at the end
+	pace    pace // how fast the last reader of the pipeline reads
 	lends   bool // whether there is a lender
 }
 
