@@ -6,6 +6,8 @@ import (
 	"runtime/debug"
 	"testing"
 	"weak"
+
+	"stampede/internal/testkit/testenv"
 )
 
 func requestWithBody(n int) []byte {
@@ -64,15 +66,17 @@ func TestLongAndShortRecordsReuseTheirMemory(t *testing.T) {
 		for _, n := range sizes {
 			records = append(records, requestWithBody(n))
 		}
-		in := NewBuffer(1 << 20)
-		flood := func() {
-			for range shrinkAfter + 1 {
-				for _, record := range records {
-					feed(t, in, record)
+		n := testenv.Allocations(func() func() {
+			in := NewBuffer(1 << 20)
+			return func() {
+				for range shrinkAfter + 1 {
+					for _, record := range records {
+						feed(t, in, record)
+					}
 				}
 			}
-		}
-		if n := testing.AllocsPerRun(1, flood); n > 0 {
+		})
+		if n > 0 {
 			t.Errorf("bodies of %v bytes: %v allocations", sizes, n)
 		}
 	}
