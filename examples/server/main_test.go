@@ -52,3 +52,32 @@ func TestServerAnswersABurstInOrder(t *testing.T) {
 		}
 	})
 }
+
+func TestServerEndsWhileNobodyReadsItsReplies(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		server, client := c.Handle(1, requests), c.Handle(2)
+		p, err := evs.New(c.Config(3))
+		testenv.Must(t, err)
+		defer p.Close()
+		testenv.Must(t, p.Start(t.Context()))
+		paused, err := p.Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock})
+		testenv.Must(t, err)
+		testenv.Must(t, paused.Join(t.Context(), replies))
+		time.Sleep(time.Second) // The joins must be ordered before the first request.
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+		defer cancel()
+		go func() {
+			request := make([]byte, 10_000)
+			for client.McastGroups(ctx, evs.Agreed, []evs.Group{requests}, request) == nil {
+				time.Sleep(100 * time.Microsecond)
+			}
+		}()
+		served := make(chan error, 1)
+		go func() { served <- serve(ctx, server) }()
+		select {
+		case <-served:
+		case <-time.After(time.Minute):
+			t.Error("the server still waits to send a reply")
+		}
+	})
+}
