@@ -7,13 +7,18 @@ import "stampede/batch"
 //
 //   - The queue was empty in the last pass, and has got a message: see NoteAppended.
 //   - The queue held datagrams back for want of memory, and has got memory: see Release.
+//   - A step has left a part of a flood in the queue: see StepLimit.End.
 //
 // Queue is not safe for concurrent use.
 type Queue struct {
 	*batch.Queue
 	announcements
-	empty bool
-	held  bool
+	empty   bool
+	held    bool
+	flooded bool // whether a sender has found the queue full since it was last empty
+
+	// Limit is used only by Take. So the goroutine that calls Take needs no lock for it.
+	Limit StepLimit
 }
 
 // NewQueue is batch.NewQueue.
@@ -22,8 +27,28 @@ func NewQueue(c batch.PackerConfig, a *batch.Arena) (*Queue, error) {
 	return &Queue{Queue: q}, err
 }
 
-// Take implements member.Source.
+// NoteFull must be called when a sender is refused, or must wait, because the queue is full. Until the queue is empty, it
+// then holds a flood. A burst that fits the queue is none, and leaves in one step, because it would arrive later in portions.
+func (q *Queue) NoteFull() { q.flooded = true }
+
+// Take implements member.Source. Of a flood, it returns only what Limit allows.
 func (q *Queue) Take(dst []batch.Datagram) (n, backlog int) {
+	portion := len(dst)
+	if q.flooded {
+		portion = q.Limit.portion(portion)
+	}
+	n, backlog = q.take(dst[:portion])
+	q.flooded = q.flooded && backlog > 0
+	limited := n == portion && n < len(dst) && backlog > 0
+	q.Limit.noteTaken(n, limited)
+	if limited && n+backlog <= len(dst) {
+		return n, 0 // The rest waits only for the next pass. The other members would take a backlog for a lack of credit.
+	}
+	return n, backlog
+}
+
+// take is Take without the limit.
+func (q *Queue) take(dst []batch.Datagram) (n, backlog int) {
 	n, backlog = q.Queue.Take(dst)
 	for len(q.waiting) > 0 && n < len(dst) && q.appendWaiting() { // now there is room for announcements
 		var more int
