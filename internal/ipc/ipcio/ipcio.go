@@ -5,7 +5,7 @@ package ipcio
 
 // Credentials identify the process at the other end of a unix socket.
 type Credentials struct {
-	PID    int
+	PID    int // 0 if the peer is outside this PID namespace, or if the system does not report it
 	UID    uint32
 	GID    uint32
 	Groups []uint32 // IDs of the peer process's supplementary groups; Linux reports them from version 4.13 on
