@@ -28,6 +28,7 @@ type controlKind byte
 const (
 	controlKeys   controlKind = 1 // control message that changes the cluster's encryption keys; its body is a keyChange
 	controlGroups             = controlKind(core.ControlGroups)
+	controlRoll   controlKind = 3 // control message without a body or an effect; see processorInternals.CallRoll
 )
 
 const controlOverhead = 5 // header bytes of a control message: its kind and its request number

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"stampede/evs"
 	"stampede/internal/corosync/abi"
@@ -16,8 +15,6 @@ var reasons = [...]uint32{evs.JoinedGroup: 1, evs.LeftGroup: 2, evs.ProcessorFai
 // callbacks is the state for converting the events of a handle to those of libcpg. The processor's loop converts them, and must
 // not wait for the service's lock.
 type callbacks struct {
-	seq atomic.Uint64 // sequence number of the newest configuration (Corosync's ring) that the program may know of
-
 	mu sync.Mutex
 	// memberships are the program's group memberships whose end was not delivered yet, oldest first. There are several if
 	// the program leaves and joins without waiting for its callbacks.
@@ -63,8 +60,9 @@ func (c *Conn) Convert(e *evs.Event) (events []byte, end bool) {
 	k := &c.callbacks
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if e.Config != nil { // a transitional configuration has the next epoch, and comes before the changes of groups
-		k.seq.Store(e.Config.ID.Epoch)
+	// A transitional configuration has the next epoch, and comes before the changes of groups.
+	if e.Config != nil && e.Config.ID.Epoch > c.s.known.Load() {
+		c.s.known.Store(e.Config.ID.Epoch)
 	}
 	if e.Kind == evs.Regular {
 		return k.enterRing(e.Config), false

@@ -15,6 +15,9 @@ type Conn struct {
 	// HasEnded reports whether the program has closed the connection, which may have requests left. For CPG, it must be set
 	// before the first Call. Any goroutine may call it.
 	HasEnded func() bool
+	// Fail ends the connection, because a join or leave has failed after its call had returned. For CPG, it must be set
+	// before the first Call. It must not block.
+	Fail func(error)
 
 	s         *Service
 	pid       uint32 // process ID of the connected program, as the program itself sees it

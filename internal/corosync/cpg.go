@@ -2,6 +2,7 @@ package corosync
 
 import (
 	"errors"
+	"sync"
 
 	"stampede/evs"
 	"stampede/internal/corosync/abi"
@@ -24,13 +25,13 @@ func (c *Conn) Groups() []evs.Group {
 	return c.groups[:min(len(c.groups), 1)]
 }
 
-// MustWait reports whether the program's messages must wait, because it may know of a ring and not yet whether that is quorate.
-// Programs such as pmxcfs rely on that: after a change of their group they exchange messages, and then act on the quorum.
-func (c *Conn) MustWait() bool { return c.callbacks.seq.Load() > c.s.decided.Load() }
+// Undecided reports whether a CPG program may know of a ring, and not yet whether that is quorate. Meanwhile no message of CPG is
+// sent or delivered. Programs such as pmxcfs rely on that: they act on a message according to the last quorum that they were told.
+func (s *Service) Undecided() bool { return s.known.Load() > s.decided.Load() }
 
-// Wait waits until MustWait is false. It returns false if the service ends or done is closed before that.
-func (c *Conn) Wait(done <-chan struct{}) bool {
-	return c.s.awaitDecision(done, func() bool { return !c.MustWait() })
+// AwaitDecided waits until Undecided is false. It returns false if the service ends or done is closed before that.
+func (s *Service) AwaitDecided(done <-chan struct{}) bool {
+	return !s.Undecided() || s.awaitDecision(done, func() bool { return !s.Undecided() })
 }
 
 func (c *Conn) callCPG(h *evs.Handle, call abi.Record) abi.Record {
@@ -56,13 +57,45 @@ func (c *Conn) join(h *evs.Handle, name []byte, initialRing bool) (result uint32
 	if result := c.claim(keys); result != abi.OK {
 		return result
 	}
-	c.callbacks.beginJoin(membership{key: keys[0], name: string(name), self: h.Self(), handle: h.ID(), initialRing: initialRing})
-	err := h.Join(c.s.ctx, keys...)
+	m := membership{key: keys[0], name: string(name), self: h.Self(), handle: h.ID(), initialRing: initialRing}
+	err := c.submit(func() error {
+		c.callbacks.beginJoin(m)
+		err := evs.ErrWouldBlock
+		for err == evs.ErrWouldBlock { // Senders wait for a CPG program only for a limited time.
+			err = h.Join(c.s.ctx, keys...)
+		}
+		if err != nil {
+			c.callbacks.cancelJoin()
+		}
+		return err
+	})
 	if err != nil {
-		c.callbacks.cancelJoin()
 		c.s.Do(func() { c.groups = nil })
 	}
 	return resultOf(err)
+}
+
+// submit is Service.Submit for a join or leave, and returns its error. If the change has to wait for long, submit returns
+// nil, and a later error goes to c.Fail.
+func (c *Conn) submit(change func() error) error {
+	var (
+		mu       sync.Mutex
+		returned bool
+		result   error
+	)
+	c.s.Submit(func() {
+		err := change()
+		mu.Lock()
+		defer mu.Unlock()
+		result = err
+		if returned && err != nil {
+			c.Fail(err)
+		}
+	})
+	mu.Lock()
+	defer mu.Unlock()
+	returned = true
+	return result
 }
 
 // claim sets c.groups, unless the connection has a group already. A process cannot be in a group twice either, because programs
@@ -87,11 +120,12 @@ func (c *Conn) claim(keys []evs.Group) (result uint32) {
 
 // leave clears c.groups only after the leave is queued, so that a new join by the same process is ordered behind it.
 func (c *Conn) leave(h *evs.Handle) (result uint32) {
-	keys := h.Groups()
-	if len(keys) == 0 {
+	var keys []evs.Group
+	c.s.Do(func() { keys = c.groups })
+	if keys == nil {
 		return abi.ErrNotExist
 	}
-	err := h.Leave(c.s.ctx, keys...)
+	err := c.submit(func() error { return h.Leave(c.s.ctx, keys...) })
 	if err == nil {
 		c.s.Do(func() { c.groups = nil })
 	}
@@ -103,8 +137,6 @@ func resultOf(err error) uint32 {
 	switch {
 	case err == nil:
 		return abi.OK
-	case errors.Is(err, evs.ErrWouldBlock):
-		return abi.ErrTryAgain
 	case errors.Is(err, evs.ErrTooManyGroups):
 		return abi.ErrNoResources
 	}

@@ -167,20 +167,20 @@ func TestIterationHasNamesOfAllLengths(t *testing.T) {
 func TestMessagesWaitForTheQuorum(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		h := startHosts(t, c, 2)[0]
-		p := h.joined(1, "g")
+		h.joined(1, "g")
 		h.s.Do(func() { h.undecided = true })
-		if p.MustWait() {
+		if h.s.Undecided() {
 			t.Error("messages wait in a ring whose quorum was reported")
 		}
 		c.Crash(2)
 		settle()
 		done := make(chan bool, 1)
-		go func() { done <- p.Wait(nil) }()
-		if synctest.Wait(); !p.MustWait() || len(done) > 0 {
+		go func() { done <- h.s.AwaitDecided(nil) }()
+		if synctest.Wait(); !h.s.Undecided() || len(done) > 0 {
 			t.Error("messages do not wait for the quorum of a new ring")
 		}
 		h.s.Do(func() { h.undecided = false })
-		equal(t, "result of Wait", []bool{<-done}, true)
+		equal(t, "result of AwaitDecided", []bool{<-done}, true)
 	})
 }
 

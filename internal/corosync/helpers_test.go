@@ -111,6 +111,7 @@ func (h *host) open(library abi.Library, pid uint32) *program {
 		return p
 	}
 	p.HasEnded = func() bool { return false }
+	p.Fail = func(error) {} // Only the end of the processor makes a join or leave fail here.
 	var err error
 	if p.handle, err = h.p.Handle(evs.HandleOptions{GroupChanges: true, PID: int(pid)}); err != nil {
 		h.t.Fatal(err)
@@ -172,7 +173,7 @@ func (p *program) want(result, code uint32, data string, words ...uint32) abi.Re
 
 func (p *program) end() {
 	if p.handle != nil {
-		p.handle.Close()
+		p.host.s.Submit(func() { p.handle.Close() })
 	}
 	p.Close()
 }

@@ -5,6 +5,7 @@
 #include <corosync/cpg.h>
 
 #include <sys/param.h>
+#include <unistd.h>
 
 #include "items.h"
 #include "service.h"
@@ -12,16 +13,26 @@
 enum {
 	ATOMIC_BYTES = 1047552, /* Corosync's limit, by which programs size their buffers */
 	CHANGE_COUNTS = 3,      /* the first words of a change: the numbers of members, left and joined */
-	ADDRESS_WORDS = 3
+	ADDRESS_WORDS = 3,
+	ROOM_WAIT_MS = 10,      /* see send_when_room */
+	ROOM_WAIT_BYTES = 8 << 20
 };
 
 _Static_assert(sizeof(struct cpg_address) == 4 * ADDRESS_WORDS, "lists of processes are converted in place");
 
 struct member { uint32_t nodeid, pid, origin; };
 
+/* A membership lasts from cpg_join until the program dispatches the change in which it leaves that group. */
+struct membership {
+	struct membership *next;
+	struct cpg_name group;
+};
+
 struct handle {
 	struct client client;
 	cpg_model_v1_data_t model;
+	counter refused_at;             /* the bytes that had been sent when a message was last refused */
+	struct membership *memberships; /* under the receiver's lock */
 	/* The group as of the last change that was taken; under the receiver's lock. */
 	struct cpg_name group;
 	struct member *members;
@@ -33,6 +44,50 @@ static void set_name(struct cpg_name *name, const void *value, size_t length)
 {
 	*name = (struct cpg_name){.length = (uint32_t)MIN(length, sizeof name->value)};
 	memcpy(name->value, value, name->length);
+}
+
+/* find_membership returns the link to the membership of a group, which points to NULL if there is none. The receiver's lock is held. */
+static struct membership **find_membership(struct handle *h, const struct cpg_name *group)
+{
+	struct membership **m = &h->memberships;
+	while (*m != NULL && ((*m)->group.length != group->length || memcmp((*m)->group.value, group->value, group->length) != 0))
+		m = &(*m)->next;
+	return m;
+}
+
+/*
+ * begin_membership refuses a group whose last membership has not ended. Otherwise the program would take its old leave for
+ * the end of the new membership. Corosync refuses, too, and pmxcfs then opens a new handle.
+ */
+static cs_error_t begin_membership(struct handle *h, const struct cpg_name *group)
+{
+	cs_error_t err = CS_OK;
+	pthread_mutex_lock(&h->client.receiver.lock);
+	struct membership **m = find_membership(h, group);
+	if (*m != NULL)
+		err = CS_ERR_EXIST;
+	else if ((*m = calloc(1, sizeof **m)) == NULL)
+		err = CS_ERR_NO_MEMORY;
+	else
+		set_name(&(*m)->group, group->value, group->length);
+	pthread_mutex_unlock(&h->client.receiver.lock);
+	return err;
+}
+
+static void end_membership(struct handle *h, const struct cpg_name *group)
+{
+	pthread_mutex_lock(&h->client.receiver.lock);
+	struct membership **link = find_membership(h, group), *m = *link;
+	if (m != NULL)
+		*link = m->next;
+	pthread_mutex_unlock(&h->client.receiver.lock);
+	free(m);
+}
+
+/* is_own_leave reports whether a change was caused by this process's call of cpg_leave. */
+static bool is_own_leave(const struct handle *h, const struct cpg_address *left, size_t cnt)
+{
+	return cnt == 1 && left->reason == CPG_REASON_LEAVE && left->nodeid == h->client.conn.welcome.processor && left->pid == (uint32_t)getpid();
 }
 
 /* note_change checks a change, and keeps its members. */
@@ -86,9 +141,15 @@ __attribute__((noinline)) static cs_error_t deliver_change(struct handle *h, str
 	struct record r;
 	if (!record_of_event(&r, e) || (r.code == ABI_EVENT_CPG_RING && r.word_cnt < RING_WORDS))
 		return CS_ERR_LIBRARY;
-	if (r.code == ABI_EVENT_CPG_CHANGE && h->model.cpg_confchg_fn != NULL) {
+	if (r.code == ABI_EVENT_CPG_CHANGE) {
 		const struct cpg_address *members = (const struct cpg_address *)record_list(&r, CHANGE_COUNTS), *left = members + word(&r, 0);
-		h->model.cpg_confchg_fn(h->client.handle, &h->group, members, word(&r, 0), left, word(&r, 1), left + word(&r, 1), word(&r, 2));
+		if (is_own_leave(h, left, word(&r, 1))) { /* before the callback, which may join again */
+			struct cpg_name group;
+			set_name(&group, r.data, r.data_len);
+			end_membership(h, &group);
+		}
+		if (h->model.cpg_confchg_fn != NULL)
+			h->model.cpg_confchg_fn(h->client.handle, &h->group, members, word(&r, 0), left, word(&r, 1), left + word(&r, 1), word(&r, 2));
 	} else if (r.code == ABI_EVENT_CPG_RING && h->model.cpg_totem_confchg_fn != NULL) {
 		struct cpg_ring_id ring = {word(&r, 0), word64(&r, 1)};
 		h->model.cpg_totem_confchg_fn(h->client.handle, ring, r.word_cnt - RING_WORDS, record_list(&r, RING_WORDS));
@@ -110,7 +171,13 @@ static cs_error_t deliver(struct client *c, struct event *e)
 
 static void handle_free(struct client *c)
 {
-	free(((struct handle *)c)->members);
+	struct handle *h = (struct handle *)c;
+	while (h->memberships != NULL) {
+		struct membership *m = h->memberships;
+		h->memberships = m->next;
+		free(m);
+	}
+	free(h->members);
 	items_free(c);
 }
 
@@ -172,11 +239,19 @@ EXPORT cs_error_t cpg_local_get(cpg_handle_t handle, unsigned *nodeid)
 	return err;
 }
 
+static cs_error_t check_name(const struct cpg_name *group)
+{
+	if (group == NULL)
+		return CS_ERR_INVALID_PARAM;
+	return group->length > CPG_MAX_NAME_LENGTH ? CS_ERR_NAME_TOO_LONG : CS_OK;
+}
+
 /* call_with_name makes a call whose arguments are one word and a group. */
 static cs_error_t call_with_name(cpg_handle_t handle, uint32_t code, uint32_t argument, const struct cpg_name *group, struct record *answer)
 {
-	if (group == NULL || group->length > CPG_MAX_NAME_LENGTH)
-		return service_check(handle, group == NULL ? CS_ERR_INVALID_PARAM : CS_ERR_NAME_TOO_LONG);
+	cs_error_t err = check_name(group);
+	if (err != CS_OK)
+		return service_check(handle, err);
 	return CALL(handle, answer, code, WORDS(argument), .data = {piece(group->value, group->length)});
 }
 
@@ -185,7 +260,17 @@ EXPORT cs_error_t cpg_join(cpg_handle_t handle, const struct cpg_name *group)
 	struct call c;
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
-	cs_error_t err = call_with_name(handle, ABI_CALL_CPG_JOIN, ((struct handle *)c.client)->model.flags, group, NULL);
+	struct handle *h = (struct handle *)c.client;
+	cs_error_t err = check_name(group);
+	if (err == CS_OK)
+		err = connection_check(&c.client->conn);
+	if (err == CS_OK)
+		err = begin_membership(h, group);
+	if (err == CS_OK) {
+		err = call_with_name(handle, ABI_CALL_CPG_JOIN, h->model.flags, group, NULL);
+		if (err != CS_OK)
+			end_membership(h, group);
+	}
 	call_end(&c);
 	return err;
 }
@@ -215,6 +300,27 @@ static cs_error_t invalid_message(const struct iovec *pieces, unsigned cnt, size
 	return CS_ERR_INVALID_PARAM;
 }
 
+/*
+ * send_when_room tries a refused message again, because programs sleep far longer after CS_ERR_TRY_AGAIN than the daemon needs to
+ * empty the ring. It does not wait if nothing was sent since the last refusal, which would slow a main loop. Nor does it wait if
+ * much was sent: some programs dispatch only when they are refused, and their events would fill the memory.
+ */
+static cs_error_t send_when_room(struct handle *h, struct sending *s)
+{
+	struct sender *sender = &h->client.sender;
+	uint64_t sent = load(&sender->unconfirmed_bytes);
+	uint64_t since_refusal = sent - load(&h->refused_at);
+	cs_error_t err = CS_ERR_TRY_AGAIN;
+	if (since_refusal > 0 && since_refusal < ROOM_WAIT_BYTES) {
+		int64_t deadline = now_ms() + ROOM_WAIT_MS;
+		while (err == CS_ERR_TRY_AGAIN && sender_wait(sender, FOR_ROOM, deadline) == CS_OK)
+			err = client_mcast(&h->client, s, NULL);
+	}
+	if (err == CS_ERR_TRY_AGAIN)
+		store(&h->refused_at, sent);
+	return err;
+}
+
 EXPORT cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarantee __attribute__((unused)), const struct iovec *pieces, unsigned cnt)
 {
 	struct sending s = {.request = {.flags = IPC_FLAG_SAME_GROUPS, .guarantee = CPG_TYPE_AGREED}, .iov = pieces, .iov_len = cnt};
@@ -222,6 +328,8 @@ EXPORT cs_error_t cpg_mcast_joined(cpg_handle_t handle, cpg_guarantee_t guarante
 	if (!call_begin(&c, handle))
 		return CS_ERR_BAD_HANDLE;
 	cs_error_t err = client_mcast(c.client, &s, NULL);
+	if (err == CS_ERR_TRY_AGAIN)
+		err = send_when_room((struct handle *)c.client, &s);
 	if (err == CS_ERR_INVALID_PARAM)
 		err = invalid_message(pieces, cnt, c.client->conn.welcome.max_message);
 	call_end(&c);

@@ -21,7 +21,7 @@ extern "C" {
 typedef uint64_t cpg_handle_t;
 typedef uint64_t cpg_iteration_handle_t;
 
-typedef enum { CPG_TYPE_UNORDERED, CPG_TYPE_FIFO, CPG_TYPE_AGREED, CPG_TYPE_SAFE } cpg_guarantee_t; /* all are agreed */
+typedef enum { CPG_TYPE_UNORDERED, CPG_TYPE_FIFO, CPG_TYPE_AGREED, CPG_TYPE_SAFE } cpg_guarantee_t; /* all are safe */
 typedef enum { CPG_FLOW_CONTROL_DISABLED, CPG_FLOW_CONTROL_ENABLED } cpg_flow_control_state_t;
 typedef enum { CPG_ITERATION_NAME_ONLY = 1, CPG_ITERATION_ONE_GROUP, CPG_ITERATION_ALL } cpg_iteration_type_t;
 typedef enum { CPG_MODEL_V1 = 1 } cpg_model_t;

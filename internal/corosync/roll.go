@@ -1,0 +1,136 @@
+package corosync
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/friend"
+)
+
+// rollCall decides when the messages, joins and leaves of CPG may go to the processor.
+//
+// Corosync sends only with the token, which has just visited all members. So what a program sends after a cut is sent in
+// the next ring, and returns after the change of its group and the result of the quorum. Programs rely on that: they take
+// the return of a message for a commit. A processor would send at once, and deliver the message before both events.
+//
+// A roll call takes the token's place. It is a SAFE control message, so it returns only when all members have answered, or
+// when the ring has ended. A request goes to the processor at once if
+//
+//   - the last roll call has returned within rollCallValidity,
+//   - the quorum of the present ring is decided, and
+//   - no earlier request of any program waits.
+//
+// Otherwise it waits in a requestQueue, and not in the processor's send queue, where it would hold up the votes.
+type rollCall struct {
+	s       *Service
+	ctx     context.Context // canceled when requests are no longer to wait, because the daemon stops
+	cancel  context.CancelFunc
+	waiting *requestQueue
+
+	origin   time.Time
+	answered atomic.Int64 // time at which the last roll call returned, in ns since origin
+	running  atomic.Bool  // whether the goroutine of run exists
+}
+
+// rollCallValidity is for how long after a cut a request can still be sent in the old ring. A shorter time would make
+// senders wait for distant members. From half of it on, a request starts the next roll call without waiting for the
+// answer, so a steady sender does not wait.
+const rollCallValidity = 20 * time.Millisecond
+
+func newRollCall(s *Service) *rollCall {
+	r := &rollCall{s: s, waiting: newRequestQueue(), origin: time.Now().Add(-2 * rollCallValidity)}
+	r.ctx, r.cancel = context.WithCancel(s.ctx)
+	return r
+}
+
+// age returns the time since the last roll call returned.
+func (r *rollCall) age() time.Duration {
+	return time.Since(r.origin) - time.Duration(r.answered.Load())
+}
+
+// admit reports whether a request may go to the processor at once, and starts a roll call if one is due. It does not block.
+func (r *rollCall) admit() bool {
+	age := r.age()
+	if age > rollCallValidity/2 {
+		r.start()
+	}
+	// The quorum is checked after the age, because a roll call also returns when its ring ends.
+	return age <= rollCallValidity && !r.s.Undecided() && r.waiting.isEmpty()
+}
+
+// enqueue adds a request to those that wait, and returns its number.
+func (r *rollCall) enqueue(q request) (number uint64) {
+	number = r.waiting.add(q)
+	r.start()
+	return number
+}
+
+// start starts the goroutine of run, unless it exists.
+func (r *rollCall) start() {
+	if !r.running.Load() && r.running.CompareAndSwap(false, true) {
+		go r.run()
+	}
+}
+
+// run makes a roll call if one is due, and then executes the requests that have waited for it.
+func (r *rollCall) run() {
+	r.s.AwaitDecided(r.ctx.Done())
+	if r.age() > rollCallValidity/2 {
+		r.call()
+	}
+	for range r.waiting.length() {
+		if r.s.Undecided() && r.ctx.Err() == nil {
+			break
+		}
+		r.waiting.executeFirst()
+	}
+	r.running.Store(false)
+	if !r.waiting.isEmpty() {
+		r.start()
+	}
+}
+
+// call makes one roll call. It fails only if the daemon stops.
+func (r *rollCall) call() {
+	err := evs.ErrWouldBlock
+	for err == evs.ErrWouldBlock {
+		err = friend.Of(r.s.p).CallRoll(r.ctx)
+	}
+	if err == nil {
+		r.answered.Store(int64(time.Since(r.origin)))
+	}
+}
+
+// Admit reports whether a message of CPG may go to the processor at once. Otherwise the caller must use Defer.
+// Admit does not block, but reads the clock.
+func (s *Service) Admit() bool { return s.roll.admit() }
+
+// Defer makes another goroutine call send when a message of CPG may go to the processor, in the order of all requests.
+// size is the memory that the message takes until then. Defer blocks while too many requests wait.
+func (s *Service) Defer(size int, send func()) {
+	s.roll.enqueue(request{size: size, execute: send})
+	s.roll.waiting.awaitRoom()
+}
+
+// Submit calls change, which changes the groups of a program, in the order of all requests. It returns when change has
+// returned, or earlier if that has to wait for long.
+func (s *Service) Submit(change func()) {
+	if s.roll.admit() {
+		change()
+		return
+	}
+	number := s.roll.enqueue(request{execute: change})
+	s.roll.waiting.awaitBriefly(number)
+}
+
+// AwaitDeferred waits until the requests of all earlier calls of Defer and Submit are executed.
+func (s *Service) AwaitDeferred() { s.roll.waiting.awaitAll() }
+
+// HasDeferred reports whether a request of Defer or Submit has yet to be executed.
+func (s *Service) HasDeferred() bool { return !s.roll.waiting.isEmpty() }
+
+// EndRollCalls lets all requests go to the processor, now and later. A daemon that stops calls it, so that the hosts that
+// it still reaches get the last messages. Its own programs cannot commit these alone, because they are SAFE.
+func (s *Service) EndRollCalls() { s.roll.cancel() }

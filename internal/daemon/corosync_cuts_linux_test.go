@@ -1,0 +1,255 @@
+package daemon
+
+import (
+	"bytes"
+	"fmt"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/corosync"
+	"stampede/internal/corosync/abi"
+	"stampede/internal/ipc"
+	"stampede/internal/sim/hub"
+	"stampede/internal/testkit/bubble"
+)
+
+const cutToken = 3 * time.Second
+
+// cutCluster is three daemons in place of Corosync, on a network from which a test can cut one of them.
+type cutCluster struct {
+	hosts []*cutHost
+	cut   atomic.Int32 // ID of the host that is cut off; 0 = none
+}
+
+type cutHost struct {
+	*rig
+	id      evs.ProcessorID
+	quorum  *undecided
+	program *library // member of the group "g"
+	wait    func() error
+}
+
+func newCutCluster(t *testing.T) *cutCluster {
+	c := new(cutCluster)
+	network := new(hub.Hub)
+	network.Carry = func(from, to netip.AddrPort, datagram []byte) {
+		cut := uint16(c.cut.Load())
+		if (from.Port() == cut) == (to.Port() == cut) {
+			network.Deliver(from, to, datagram, 100*time.Microsecond)
+		}
+	}
+	var addresses []netip.AddrPort
+	for i := range byte(3) {
+		addresses = append(addresses, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, 1 + i}), uint16(1+i)))
+	}
+	for i, address := range addresses {
+		h := &cutHost{id: evs.ProcessorID(i + 1), quorum: new(undecided)}
+		h.quorum.decided.Store(true)
+		config := evs.Config{ID: h.id, Bind: address, Peers: addresses, FailureTimeout: cutToken}
+		config.Network = network.Open(address, func() time.Duration { return 10 * time.Microsecond })
+		h.rig, h.wait = runCorosync(t, Options{Config: config, Corosync: &corosync.Options{Quorum: h.quorum}})
+		h.program = h.join(1)
+		c.hosts = append(c.hosts, h)
+	}
+	time.Sleep(2 * cutToken)
+	c.skipEvents()
+	return c
+}
+
+// join returns a new member of the group "g".
+func (h *cutHost) join(pid uint32) *library {
+	x := h.library(abi.LibraryCPG, pid)
+	x.call(abi.CallCPGJoin, "g")
+	return x
+}
+
+func (c *cutCluster) skipEvents() {
+	for _, h := range c.hosts {
+		h.program.eventsFor(time.Second)
+	}
+}
+
+func (x *library) send(message string) { x.request(ipc.Request{Op: ipc.OpMcast}, []byte(message)) }
+
+func (x *library) wantEvents(within time.Duration, want ...string) {
+	x.t.Helper()
+	if got := x.eventsFor(within); !slices.Equal(got, want) {
+		x.t.Errorf("events %.20q, want %.20q", got, want)
+	}
+}
+
+// forEachHost runs a test with each host, so that one of them is the sequencer.
+func forEachHost(t *testing.T, test func(t *testing.T, c *cutCluster, h, other *cutHost)) {
+	for i := range 3 {
+		t.Run(fmt.Sprint("host ", i+1), func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				c := newCutCluster(t)
+				test(t, c, c.hosts[i], c.hosts[(i+1)%3])
+			})
+		})
+	}
+}
+
+func TestCPGRequestsAfterACutReturnAfterTheChangeAndTheQuorum(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
+		h.quorum.decide(false)
+		c.cut.Store(int32(h.id))
+		second := h.join(2)
+		h.program.send("after")
+		second.close()
+		h.program.wantEvents(3*cutToken, "[1]")
+		h.quorum.decide(true)
+		h.program.wantEvents(time.Second, "[2]", "after", "[1]")
+		other.program.wantEvents(time.Second, "[2]")
+	})
+}
+
+// The message is sent in the old ring, because the roll call of the one before it is still valid.
+func TestCPGMessageInFlightAtACutReturnsAfterTheQuorum(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, _ *cutHost) {
+		h.quorum.decide(false)
+		h.program.send("before")
+		h.program.wantMessage([]byte("before"))
+		c.cut.Store(int32(h.id))
+		h.program.send("in flight")
+		h.program.wantEvents(3 * cutToken)
+		h.quorum.decide(true)
+		h.program.wantEvents(time.Second, "in flight", "[1]")
+	})
+}
+
+// The host goes from one quorate ring to the next. If its message were sent in between, its program would commit it alone.
+func TestCPGMessageIsNotSentInARingThatIsNeverDecided(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
+		h.quorum.decide(false)
+		c.cut.Store(int32(h.id))
+		h.program.send("after")
+		time.Sleep(3 * cutToken)
+		c.cut.Store(0)
+		time.Sleep(3 * cutToken)
+		h.quorum.decide(true)
+		h.program.wantEvents(time.Second, "[1]", "[3]", "after")
+		other.program.wantEvents(time.Second, "[2]", "[3]", "after")
+	})
+}
+
+func TestCPGMessageInFlightIsNotDeliveredByAStopWithoutAQuorumResult(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, _ *cutHost) {
+		h.quorum.decide(false)
+		h.program.send("before")
+		h.program.wantMessage([]byte("before"))
+		c.cut.Store(int32(h.id))
+		h.program.send("in flight")
+		time.Sleep(3 * cutToken)
+		h.library(abi.LibraryCfg, 9).call(abi.CallCfgShutdown, "")
+		h.program.wantEvents(time.Minute)
+	})
+}
+
+func TestCPGCallsReturnAndKeepTheirOrderWhileAHostIsSilent(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
+		second := h.join(2)
+		c.skipEvents()
+		c.cut.Store(int32(other.id))
+		began := time.Now()
+		for i, x := range []*library{h.program, second, second, h.program} {
+			x.send(fmt.Sprint(i))
+			x.call(abi.CallCPGMembers, "g")
+		}
+		second.call(abi.CallCPGLeave, "")
+		h.program.send(strings.Repeat("long", 50_000))
+		h.program.call(abi.CallCPGMembers, "g")
+		third := h.join(3)
+		third.send("last")
+		third.conn.CloseWrite()
+		if a := third.readAnswer(); a.Op != ipc.Bye || a.Number != 1 {
+			t.Errorf("a program that ends gets %+v", a)
+		}
+		if took := time.Since(began); took > 200*time.Millisecond {
+			t.Errorf("the calls took %v of simulated time", took)
+		}
+		c.cut.Store(0)
+		other.program.wantEvents(cutToken, "0", "1", "2", "3", "[3]", strings.Repeat("long", 50_000), "[4]", "last", "[3]")
+	})
+}
+
+func TestCPGFloodBesideASilentHostTakesLimitedMemoryAndLosesNothing(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		const messages, messageBytes = 200, 50_000
+		c := newCutCluster(t)
+		h, other := c.hosts[0], c.hosts[1]
+		second := h.join(2)
+		c.skipEvents()
+		c.cut.Store(int32(other.id))
+		var written atomic.Int32
+		go func() {
+			for i := range byte(messages) {
+				h.program.request(ipc.Request{Op: ipc.OpMcast}, bytes.Repeat([]byte{i}, messageBytes))
+				written.Add(1)
+			}
+		}()
+		time.Sleep(time.Second)
+		if n := written.Load() * messageBytes; n < 4<<20 || n > 6<<20 {
+			t.Errorf("the daemon has taken %d bytes", n)
+		}
+		second.call(abi.CallCPGLeave, "")
+		c.cut.Store(0)
+		got := slices.DeleteFunc(other.program.eventsFor(cutToken), func(e string) bool { return e == "[3]" })
+		if len(got) != messages || !slices.IsSorted(got) {
+			t.Errorf("%d of %d messages have arrived, or not in order", len(got), messages)
+		}
+	})
+}
+
+// The stop begins while most of the messages wait in the socket, or for a roll call.
+func TestCPGMessagesBeforeAStopReachTheOtherHosts(t *testing.T) {
+	for name, silent := range map[string]int32{"all answer": 0, "a host is silent": 3} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				c := newCutCluster(t)
+				h, other := c.hosts[0], c.hosts[1]
+				cfg := h.library(abi.LibraryCfg, 9)
+				c.cut.Store(silent)
+				var want []string
+				for i := range 8 {
+					want = append(want, fmt.Sprint(i, strings.Repeat(".", 20_000)))
+					h.program.send(want[i])
+				}
+				cfg.call(abi.CallCfgShutdown, "")
+				must(t, h.wait())
+				got := slices.DeleteFunc(other.program.eventsFor(3*cutToken), func(e string) bool { return e[0] == '[' })
+				if !slices.Equal(got, want) {
+					t.Errorf("messages %.3q, want %.3q", got, want)
+				}
+			})
+		})
+	}
+}
+
+func TestOtherClientsSeeNoRollCall(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		c := newCutCluster(t)
+		watcher := c.hosts[1].dial(evs.HandleOptions{AllGroups: true})
+		c.hosts[0].program.send("first")
+		time.Sleep(time.Second)
+		c.hosts[0].program.send("second")
+		var got []string
+		for e, err := range watcher.Events(testContext(t)) {
+			must(t, err)
+			if e.Kind == evs.Deliver {
+				got = append(got, string(e.Payload))
+			}
+			if len(got) == 2 {
+				break
+			}
+		}
+		if !slices.Equal(got, []string{"first", "second"}) {
+			t.Errorf("a client of all groups gets %q", got)
+		}
+	})
+}

@@ -1,0 +1,128 @@
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"stampede/evs"
+	"stampede/internal/ipc"
+	"stampede/internal/ipc/ipcio"
+)
+
+// This file has what differs for the requests of libcpg: they may have to wait for a roll call (package corosync), and
+// their programs cannot learn from the bye which messages the daemon has taken.
+
+// needsRollCall reports whether the client's next message must go through deferMessage.
+func (c *client) needsRollCall() bool { return c.library != nil && !c.s.corosync.Admit() }
+
+// deferMessage accepts a message that has to wait for a roll call. It waits for the result only if the client has asked for that.
+func (c *client) deferMessage(r *ipc.Request, g evs.Guarantee, groups []evs.Group) (number uint64, err error) {
+	c.startReadAhead()
+	c.flushAnswers()
+	body := bytes.Clone(r.Body)
+	send := func() (uint64, error) {
+		for {
+			number, err := c.handle.McastConfirmed(c.s.ctx, g, groups, body)
+			if err != evs.ErrWouldBlock {
+				return number, err
+			}
+		}
+	}
+	if r.Flags&ipc.FlagConfirm == 0 {
+		c.s.corosync.Defer(len(body), func() {
+			if _, err := send(); err != nil {
+				c.failDeferred(err)
+			}
+		})
+		return 0, nil
+	}
+	var result struct {
+		number uint64
+		err    error
+	}
+	c.s.corosync.Defer(len(body), func() { result.number, result.err = send() })
+	c.s.corosync.AwaitDeferred()
+	return result.number, result.err
+}
+
+// failDeferred disconnects a client whose request has failed after the daemon had accepted it. It does not block.
+func (c *client) failDeferred(err error) {
+	c.failOnce.Do(func() {
+		c.s.counters.Refused.Add(1)
+		c.s.logClient(&c.s.endings, slog.LevelWarn, "client disconnected: a message or join that has waited for the other hosts is lost",
+			"client", c.id, "name", c.name, "pid", c.peer.PID, "uid", c.peer.UID, "error", err)
+		go c.disconnect(statusOf(err), fmt.Sprintf("a message or join that has waited for the other hosts is lost: %v", err))
+	})
+}
+
+// closeHandle closes the client's handle. That of libcpg may be closed later, behind the requests that wait.
+func (c *client) closeHandle() {
+	if c.isCPG() {
+		c.s.corosync.Submit(func() { c.handle.Close() })
+	} else if c.handle != nil {
+		c.handle.Close()
+	}
+}
+
+// awaitDeferred waits until no request of the client waits for a roll call. Any goroutine may call it after the handshake.
+func (c *client) awaitDeferred() {
+	if c.usesCPG() {
+		c.s.corosync.AwaitDeferred()
+	}
+}
+
+// usesCPG is isCPG for any goroutine. It stays true when the client has ended.
+func (c *client) usesCPG() bool {
+	return c.welcomed.Load() && c.handle != nil && c.events.library != nil
+}
+
+// cpgReadTimeout limits for how long a stopping daemon reads the requests of libcpg. A program that floods always has more.
+const cpgReadTimeout = time.Second
+
+// awaitCPGRead waits until the daemon has read what the programs of libcpg have sent before the stop.
+func (s *Server) awaitCPGRead() {
+	if s.corosync == nil {
+		return
+	}
+	s.corosync.EndRollCalls()
+	ctx, cancel := context.WithTimeout(s.ended, cpgReadTimeout)
+	defer cancel()
+	for _, c := range s.cpgClients() {
+		awaitCondition(ctx, func() bool { return c.requestsEnded.Load() || !c.hasUnreadRequests() })
+	}
+}
+
+// awaitCPGSent waits until the processor has all messages of libcpg that the daemon has read, or ctx ends. The daemon must have
+// stopped reading.
+func (s *Server) awaitCPGSent(ctx context.Context) {
+	if s.corosync == nil {
+		return
+	}
+	for _, c := range s.cpgClients() {
+		awaitCondition(ctx, c.requestsEnded.Load)
+	}
+	awaitCondition(ctx, func() bool { return !s.corosync.HasDeferred() })
+}
+
+func (s *Server) cpgClients() []*client {
+	return slices.DeleteFunc(s.clientList(), func(c *client) bool { return !c.usesCPG() })
+}
+
+// hasUnreadRequests reports whether the client's ring or socket has input. Any goroutine may call it.
+func (c *client) hasUnreadRequests() bool {
+	if c.ring != nil {
+		return c.s.rings.hasInput(c)
+	}
+	return ipcio.HasInput(c.conn)
+}
+
+// awaitCondition polls a condition until it holds, or ctx ends.
+func awaitCondition(ctx context.Context, holds func() bool) {
+	for !holds() && ctx.Err() == nil {
+		time.Sleep(time.Millisecond)
+	}
+}
