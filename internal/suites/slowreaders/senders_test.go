@@ -213,3 +213,59 @@ func TestUndeliveredMessagesOfOthersCauseACopy(t *testing.T) {
 		})
 	}
 }
+
+// In a large group, a sender learns of a release through the sequencer, and of its debt only from the reader's member.
+// If the debt came later, the sender would run ahead, and then stand still for seconds.
+func TestPromptReaderBesideASlowOneKeepsReceivingInALargeGroup(t *testing.T) {
+	const members, size, rate = 12, 64, 32_000
+	for name, slowID := range map[string]evs.ProcessorID{"at the sequencer": readerID, "at another member": firstFlooderID} {
+		t.Run(name, func(t *testing.T) {
+			defaults := func(c *evs.Config) { c.Limits = evs.Limits{} }
+			run(t, members, defaults, func(w *world) {
+				w.read(slowID, rate)
+				prompt := w.read(members, 1e12)
+				w.send(members-1, load{to: work, size: size})
+				for second := range 10 {
+					before := prompt.bytes.Load()
+					time.Sleep(time.Second)
+					if prompt.bytes.Load() == before {
+						w.t.Fatalf("the prompt reader has received nothing in second %d", second)
+					}
+				}
+			})
+		})
+	}
+}
+
+// A member must report a blocked reader whether its other slow readers are older or newer handles.
+func TestSteadyReadersHideNoDeadlockOfTwoServers(t *testing.T) {
+	defaults := func(c *evs.Config) { c.Limits = evs.Limits{} }
+	run(t, 4, defaults, func(w *world) {
+		const requestBytes = 1000 * messageBytes
+		servers := []evs.ProcessorID{1, 2}
+		groupOf := func(id evs.ProcessorID) []evs.Group { return []evs.Group{evs.GroupNamed(fmt.Sprint("to or from ", id))} }
+		addSteadyReaders := func(source evs.ProcessorID) {
+			for _, id := range servers {
+				r := &reader{Handle: w.open(id, evs.HandleOptions{QueueBytes: 64 << 10}, groupOf(source)...)}
+				w.programs.Go(func() { w.receive(r, 400e3, nil) })
+			}
+			w.send(source, load{to: groupOf(source)})
+		}
+		addSteadyReaders(3)
+		time.Sleep(time.Second)
+		replies := w.read(3, 1e12)
+		for _, id := range servers {
+			server := &reader{Handle: w.open(id, evs.HandleOptions{}, groupOf(id)...)}
+			reply := func(e *evs.Event) { w.failed("server", server.McastGroups(w.ctx, evs.Agreed, work, e.Payload)) }
+			w.programs.Go(func() { w.receive(server, 20e6, reply) })
+		}
+		w.send(1, load{to: groupOf(2), total: requestBytes})
+		w.send(2, load{to: groupOf(1), total: requestBytes})
+		time.Sleep(50 * time.Millisecond)
+		addSteadyReaders(4)
+		time.Sleep(8 * time.Second)
+		if got := replies.bytes.Load(); got != 2*requestBytes {
+			w.t.Errorf("%d bytes of replies have arrived, want %d", got, 2*requestBytes)
+		}
+	})
+}
