@@ -41,8 +41,15 @@ func (f *fallback) isActive() bool { return !f.retryAt.IsZero() && !f.trying }
 // sendsTrains reports whether GSO is in use, or is being tried again.
 func (b *base) sendsTrains() bool { return b.status.info.GSO.Mode == ModeOn || b.gso.trying }
 
+// decidesAboutGSO reports whether the fate of the train o shows whether GSO works. If the socket has a group, only trains
+// to it count: IPsec takes no trains, and often protects only unicast. Other refused trains are split each time.
+func (b *base) decidesAboutGSO(o outgoing) bool { return o.peer == toGroup || !b.plan.multicast() }
+
 // noteRefusedTrain is called when the kernel has refused a train, and has then taken all its datagrams.
-func (v *sendVector) noteRefusedTrain(errno syscall.Errno) {
+func (v *sendVector) noteRefusedTrain(o outgoing, errno syscall.Errno) {
+	if !v.decidesAboutGSO(o) {
+		return
+	}
 	v.refusal = os.NewSyscallError("sendmmsg with UDP_SEGMENT", errno)
 	v.refusals++
 	if v.refusals < maxRefusals {
@@ -56,7 +63,10 @@ func (v *sendVector) noteRefusedTrain(errno syscall.Errno) {
 }
 
 // noteSentTrain is called when the UDP socket has taken a train.
-func (v *sendVector) noteSentTrain() {
+func (v *sendVector) noteSentTrain(o outgoing) {
+	if !v.decidesAboutGSO(o) {
+		return
+	}
 	v.refusals = 0
 	if v.gso.trying {
 		v.gso = fallback{}

@@ -1,6 +1,7 @@
 package sock
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 
@@ -33,5 +34,32 @@ func TestGSOIsTriedAgain(t *testing.T) {
 			t.Errorf("after a retry GSO is %v, want %v; degradations %v", s.Info().GSO, want, d)
 		}
 		k.onSend = nil
+	}
+}
+
+// The kernel refuses the trains to one kind of destination, and takes those to the other.
+func TestOnlyTrainsToTheGroupDecideAboutItsGSO(t *testing.T) {
+	l := newLab(t, 2)
+	to := openAt(t, &l.Hosts[1], rawConfig(Native))
+	for _, c := range []struct {
+		refused, taken netip.AddrPort
+		want           Mode
+	}{
+		{to.Local(), everyone, ModeOn},
+		{everyone, to.Local(), ModeFallback},
+	} {
+		k := new(faulty)
+		var s *Socket
+		must(t, l.Hosts[0].Enter(func() { s = openOn(t, k, rawConfig(Native)) }))
+		for range maxRefusals {
+			k.onSend = nil
+			mustSend(t, s, batchOf(c.taken, run(10, 1000, 0)...))
+			k.onSend = always(unix.EIO, isTrain)
+			mustSend(t, s, batchOf(c.refused, run(10, 1000, 0)...))
+		}
+		if c.want == ModeOn {
+			mustSend(t, s, batchOf(c.refused, run(10, 1000, 0)...)) // the second refusal in a row
+		}
+		checkGSO(t, s, c.want)
 	}
 }

@@ -1,7 +1,6 @@
 package sock
 
 import (
-	"fmt"
 	"net/netip"
 	"os"
 	"time"
@@ -55,8 +54,7 @@ func (ds *destinations) checkPaths() {
 			s.reportedMTU = 0
 		case sent > fits && mtu != s.reportedMTU:
 			s.reportedMTU = mtu
-			ds.status.degrade("path mtu", fmt.Errorf("datagrams of %d bytes do not fit the path to %v, whose MTU is %d: "+
-				"send at most %d bytes", sent, d.address, mtu, fits))
+			ds.status.degrade("path mtu", &netif.NarrowPathError{To: d.address, MTU: mtu, SentBytes: sent, MaxBytes: fits})
 		}
 	}
 }
