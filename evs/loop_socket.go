@@ -39,7 +39,9 @@ func (l *loop) reportSocket() {
 	if l.net.degradations == nil {
 		return
 	}
-	for _, d := range l.net.degradations.Degradations() {
+	degradations := l.net.degradations.Degradations()
+	l.reportSizeRefusals(degradations)
+	for _, d := range degradations {
 		setting := l.cfg.Socket.settingFor(d.What)
 		if setting == "" {
 			l.log.info("degraded", "what", d.What, "cause", d.Cause)

@@ -2,6 +2,7 @@ package evs_test
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/kernel/netif"
 	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
@@ -104,6 +106,64 @@ func TestAdviceEndsWhenTheSocketHasRecovered(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			if advice := p.Stats().Advice; strings.Contains(advice, "not in effect") == recovered {
 				t.Errorf("recovered: %v, advice: %q", recovered, advice)
+			}
+		}
+	})
+}
+
+// narrowSocket reports the narrow paths and the refused datagrams that the test gives it.
+type narrowSocket struct {
+	*hub.Port
+	mtus    chan int
+	refused atomic.Uint64
+}
+
+func (s *narrowSocket) Info() sock.Info {
+	i := s.Port.Info()
+	i.Multicast = true
+	return i
+}
+
+func (s *narrowSocket) Stats() sock.Stats { return sock.Stats{DroppedTooBig: s.refused.Load()} }
+
+func (s *narrowSocket) Degradations() []sock.Degradation {
+	select {
+	case mtu := <-s.mtus:
+		return []sock.Degradation{{What: "path mtu", Cause: fmt.Errorf("link 1: %w", &netif.NarrowPathError{MTU: mtu})}}
+	default:
+		return nil
+	}
+}
+
+func TestAdviceNamesTheMTUWhileRetransmissionsAreRefused(t *testing.T) {
+	hasOwnNetwork(t)
+	bubble.Run(t, func(t *testing.T) {
+		cs := configs(t, 1, multicast)
+		socket := &narrowSocket{Port: bubble.Port(t, cs[0].Bind), mtus: make(chan int, 1)}
+		cs[0].Network = socket
+		p := open(t, cs)[0]
+		for _, step := range []struct {
+			name    string
+			mtu     int
+			refused uint64
+			wait    time.Duration // beyond the time in which the loop notices the step
+			want    string
+		}{
+			{name: "ICMP alone", mtu: 1280},
+			{name: "a refusal", mtu: 1466, refused: 1, want: "set mtu = 1466 "},
+			{name: "a narrower path", mtu: 1420, refused: 1, want: "set mtu = 1420 "},
+			{name: "a wider path", mtu: 1450, refused: 1, want: "set mtu = 1420 "},
+			{name: "no more refusals", wait: 6 * time.Minute},
+			{name: "new refusals", refused: 1, want: "set mtu = 1420 "},
+		} {
+			socket.refused.Add(step.refused)
+			if step.mtu != 0 {
+				socket.mtus <- step.mtu
+			}
+			time.Sleep(5*time.Second + step.wait)
+			advice := p.Stats().Advice
+			if !strings.Contains(advice, step.want) || step.want == "" && strings.Contains(advice, "mtu") {
+				t.Errorf("after %s, the advice is %q", step.name, advice)
 			}
 		}
 	})
