@@ -19,12 +19,20 @@ type scene struct {
 	need    *Need
 }
 
-// good returns a machine without anything to improve.
-func good() scene {
+// port returns the first port of the machine.
+func (s scene) port() *Port { return &s.machine.Card.Ports[0] }
+
+// goodPort returns a port without anything to improve.
+func goodPort(name string) Port {
 	on := map[string]Feature{}
 	for _, name := range []string{"tx-udp-segmentation", "tx-checksum-ip-generic", "tx-scatter-gather", "rx-gro"} {
 		on[name] = Feature{Active: true}
 	}
+	return Port{Name: name, RxRing: 1024, RxRingMax: 4096, Coalescing: &Coalescing{Delay: 8 * time.Microsecond}, Features: on}
+}
+
+// good returns a machine without anything to improve.
+func good() scene {
 	return scene{
 		&Machine{
 			Kernel: Kernel{ReceiveMax: 8 << 20, SendMax: 8 << 20, Budget: 300, BudgetUs: 8000, Backlog: 1000,
@@ -32,13 +40,12 @@ func good() scene {
 			Cores:  Cores{Usable: 8, GOMAXPROCS: 8, Clock: "tsc", Governor: []string{"performance"}},
 			Memory: Memory{HugePages: "always", Locked: "65536"},
 			Card: Card{Name: "eth0", MTU: 9000, Mbps: 25_000, Physical: true, Queues: 8,
-				Bridge: "br0", Snooping: true, Querier: true, Features: on, Queue: netif.Queue{Sent: 1e6}},
+				Bridge: "br0", Snooping: true, Querier: true, Ports: []Port{goodPort("eth0")}, Queue: netif.Queue{Sent: 1e6}},
 		},
 		&Socket{Info: sock.Info{
 			Kernel: "6.18", Interface: "eth0", Multicast: true, Group: netip.MustParseAddrPort("239.192.7.1:5500"), TTL: 1, DatagramBytes: 1472, MaxSegments: 44, ReceiveBufferBytes: 16 << 20, SendBufferBytes: 8 << 20,
 			Charge: sock.Charge{Small: 832, Datagram: 2304, Train: 71_000, TrainBytes: 64_768, Measured: true},
 			GSO:    sock.State{Mode: sock.ModeOn}, GRO: sock.State{Mode: sock.ModeOn},
-			NIC: sock.NIC{RxRing: 1024, RxRingMax: 4096, RxDelay: 8 * time.Microsecond},
 		}},
 		&Need{WindowBytes: 768 << 10, Detect: 300 * time.Millisecond, Wait: sock.Adaptive, Multicast: true},
 	}
@@ -97,18 +104,14 @@ func TestFindings(t *testing.T) {
 		"one squeeze":             {func(s scene) { s.machine.Kernel.Softirqs, s.machine.Kernel.Squeezes = 100, 1 }, "budget", Good, ""},
 		"one drop in a new queue": {func(s scene) { s.machine.Card.Queue = netif.Queue{Sent: 100, Dropped: 1} }, "card-queue", Good, ""},
 		"a queue below a bond":    {func(s scene) { s.machine.Card.Queue = netif.Queue{Dropped: 50, Fullest: "eno2"} }, "card-queue", Better, "show dev eno2"},
-		"a ring below a bridge": {func(s scene) {
-			s.machine.Card.Port, s.machine.Card.NIC = "eno1", sock.NIC{RxRing: 256, RxRingMax: 4096}
-		}, "ring", Better, "-G eno1 rx 4096"},
-		"a card below a bridge": {func(s scene) { s.machine.Card.Port, s.machine.Card.Features["rx-gro"] = "eno1", Feature{} }, "offload-gro", Better, "-K eno1 gro"},
-		"damage":                {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100_000, 3000 }, "checksums", Better, "stampede network"},
-		"squeezed":              {func(s scene) { s.machine.Kernel.Squeezes = 50_000 }, "budget", Better, "sysctl -w net.core.netdev_budget=600"},
-		"no busy poll":          {func(s scene) { s.machine.Kernel.BusyPoll = 0 }, "busy-poll", Better, "sysctl -w net.core.busy_poll=50"},
-		"no card to poll":       {func(s scene) { s.machine.Card.Physical, s.machine.Kernel.BusyPoll = false, 0 }, "busy-poll", Good, ""},
+		"damage":                  {func(s scene) { s.machine.Kernel.Received, s.machine.Kernel.ChecksumErrors = 100_000, 3000 }, "checksums", Better, "stampede network"},
+		"squeezed":                {func(s scene) { s.machine.Kernel.Squeezes = 50_000 }, "budget", Better, "sysctl -w net.core.netdev_budget=600"},
+		"no busy poll":            {func(s scene) { s.machine.Kernel.BusyPoll = 0 }, "busy-poll", Better, "sysctl -w net.core.busy_poll=50"},
+		"no card to poll":         {func(s scene) { s.machine.Card.Physical, s.machine.Kernel.BusyPoll = false, 0 }, "busy-poll", Good, ""},
 		"no suspension": {func(s scene) { s.socket.Info.BusyPoll = sock.State{Mode: sock.ModeFallback, Cause: "8 queues"} },
 			"busy-poll", Better, "ethtool -L eth0 combined 1"},
 		"suspension": {func(s scene) { s.machine.Kernel.BusyPoll, s.socket.Info.BusyPoll = 0, sock.State{Mode: sock.ModeOn} }, "busy-poll", Good, ""},
-		"late trains": {func(s scene) { s.machine.Card.FlushTimeout = 20_000 },
+		"late trains": {func(s scene) { s.port().FlushTimeout = 20_000 },
 			"busy-poll", Better, "echo 0 > /sys/class/net/eth0/gro_flush_timeout"},
 		"small packets":   {func(s scene) { s.machine.Card.MTU = 1400 }, "mtu", Better, "mtu 1500"},
 		"no jumbo frames": {func(s scene) { s.machine.Card.MTU = 1500 }, "mtu", Better, "mtu 9000"},
@@ -117,15 +120,15 @@ func TestFindings(t *testing.T) {
 		"few drops":        {func(s scene) { s.machine.Card.Queue = netif.Queue{Sent: 1e6, Dropped: 7} }, "card-queue", Good, ""},
 		"no queue":         {func(s scene) { s.machine.Card.Queue = netif.Queue{} }, "card-queue", Unknown, ""},
 		"slow card":        {func(s scene) { s.machine.Card.MTU, s.machine.Card.Mbps = 1500, 1000 }, "mtu", Good, ""},
-		"small ring":       {func(s scene) { s.socket.Info.NIC.RxRing = 256 }, "ring", Better, "ethtool -G eth0 rx 4096"},
-		"ring at its most": {func(s scene) { s.socket.Info.NIC = sock.NIC{RxRing: 256, RxRingMax: 256} }, "ring", Good, ""},
-		"silent driver":    {func(s scene) { s.socket.Info.NIC = sock.NIC{} }, "ring", Unknown, ""},
-		"late interrupts":  {func(s scene) { s.socket.Info.NIC.RxDelay = 100 * time.Microsecond }, "coalescing", Better, "rx-usecs 10"},
-		"card cannot cut":  {func(s scene) { s.machine.Card.Features["tx-udp-segmentation"] = Feature{Fixed: true} }, "offload-segmentation", Better, "card"},
-		"card may gather":  {func(s scene) { s.machine.Card.Features["rx-gro"] = Feature{} }, "offload-gro", Better, "ethtool -K eth0 gro on"},
+		"small ring":       {func(s scene) { s.port().RxRing = 256 }, "ring", Better, "ethtool -G eth0 rx 4096"},
+		"ring at its most": {func(s scene) { s.port().RxRing, s.port().RxRingMax = 256, 256 }, "ring", Good, ""},
+		"silent driver":    {func(s scene) { s.port().RxRing = 0 }, "ring", Unknown, ""},
+		"late interrupts":  {func(s scene) { s.port().Coalescing.Delay = 100 * time.Microsecond }, "coalescing", Better, "rx-usecs 10"},
+		"card cannot cut":  {func(s scene) { s.port().Features["tx-udp-segmentation"] = Feature{Fixed: true} }, "offload-segmentation", Better, "card"},
+		"card may gather":  {func(s scene) { s.port().Features["rx-gro"] = Feature{} }, "offload-gro", Better, "ethtool -K eth0 gro on"},
 		"old way of sums": {func(s scene) {
-			s.machine.Card.Features["tx-checksum-ip-generic"] = Feature{Fixed: true}
-			s.machine.Card.Features["tx-checksum-ipv4"] = Feature{Active: true}
+			s.port().Features["tx-checksum-ip-generic"] = Feature{Fixed: true}
+			s.port().Features["tx-checksum-ipv4"] = Feature{Active: true}
 		}, "offload-checksum", Good, ""},
 		"nobody asks":       {func(s scene) { s.machine.Card.Querier = false }, "snooping", Better, "ip link set dev br0 type bridge mcast_querier 1"},
 		"no bridge":         {func(s scene) { s.machine.Card.Bridge = "" }, "snooping", Unknown, ""},

@@ -18,7 +18,7 @@ func TestThisMachineIsRead(t *testing.T) {
 		t.Errorf("%+v", m)
 	}
 	// The loopback driver always has this feature.
-	if f := m.Card.Features; f != nil && !f["tx-scatter-gather"].Active {
+	if f := m.Card.port().Features; f != nil && !f["tx-scatter-gather"].Active {
 		t.Errorf("%v", f)
 	}
 }
@@ -26,7 +26,7 @@ func TestThisMachineIsRead(t *testing.T) {
 func TestInterfaceThatIsNotThere(t *testing.T) {
 	for _, device := range []string{"", "no-such-device-at-all", "../../../proc", "a/b", "*["} {
 		m, err := Look(device)
-		if err != nil || m.Card.MTU != 0 || m.Card.Features != nil {
+		if err != nil || m.Card.MTU != 0 || m.Card.port().Features != nil {
 			t.Errorf("%q: %+v, %v", device, m, err)
 		}
 	}

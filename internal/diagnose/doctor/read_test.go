@@ -2,6 +2,7 @@ package doctor
 
 import (
 	"encoding/binary"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -84,7 +85,8 @@ func TestCardBelowBridgeIsRead(t *testing.T) {
 		name, text, _ := strings.Cut(entry, "=")
 		texts["sys/class/net/"+name] = text
 	}
-	if c := made(texts).card("br0"); c.Port != "eno2" || !c.Physical || c.Mbps != 25000 || c.FlushTimeout != 7 {
+	want := []Port{{Name: "eno2", FlushTimeout: 7}, {Name: "eno1"}}
+	if c := made(texts).card("br0"); !reflect.DeepEqual(c.Ports, want) || !c.Physical || c.Mbps != 25000 {
 		t.Errorf("%+v", c)
 	}
 }
