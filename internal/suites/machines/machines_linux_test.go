@@ -34,6 +34,8 @@ func TestOnMachines(t *testing.T) {
 				t.Run("bond-"+kind, func(t *testing.T) { s.bondSurvivesItsActiveCard(t, kind) })
 			}
 			t.Run("sock", s.sockTestsPass)
+			t.Run("stacks", s.batchesSurviveDeviceStacks)
+			t.Run("check", s.driversAcceptTheAdviceOfCheck)
 			t.Run("power-cut", s.replicasSurviveAPowerCut)
 			t.Run("gfs2-death", s.gfs2SurvivesALockHolder)
 			t.Run("gfs2-cable", s.gfs2SurvivesACable)
