@@ -1,7 +1,9 @@
 /* Programs that are killed, stopped or wrong harm nobody. */
 #include "conform.h"
 
+#include <sys/resource.h>
 #include <sys/time.h>
+#include <time.h>
 
 static size_t flood_bytes;
 
@@ -192,6 +194,62 @@ ROW(harm, node_id_from_a_stopped_daemon)
 	step("continue 1");
 	EQUAL(nodeid, host);
 	OK(cpg_finalize(h));
+}
+
+/* Otherwise the program would take its old leave for the end of its new membership. */
+ROW(harm, joining_again_needs_the_leave_dispatched)
+{
+	struct trace t;
+	join_alone(&t, "first");
+	OK(cpg_leave(t.handle, group("first")));
+	RETURNS(cpg_join(t.handle, group("first")), CS_ERR_EXIST);
+	OK(cpg_join(t.handle, group("second")));
+	RETURNS(cpg_join(t.handle, group("third")), CS_ERR_EXIST);
+	OK(cpg_leave(t.handle, group("second")));
+	RETURNS(cpg_join(t.handle, group("first")), CS_ERR_EXIST);
+	EXPECT(&t, "first(5) [] -[1/leave] +[]");
+	RETURNS(cpg_join(t.handle, group("second")), CS_ERR_EXIST);
+	OK(cpg_join(t.handle, group("first")));
+	OK(cpg_leave(t.handle, group("first")));
+	OK(cpg_join(t.handle, group("third")));
+	OK(cpg_finalize(t.handle));
+}
+
+static long count_sleeps(void)
+{
+	struct rusage usage;
+	EQUAL(getrusage(RUSAGE_SELF, &usage), 0);
+	return usage.ru_nvcsw;
+}
+
+static cs_error_t try_to_send(cpg_handle_t h)
+{
+	static char message[1000];
+	return cpg_mcast_joined(h, CPG_TYPE_AGREED, &(struct iovec){message, sizeof message}, 1);
+}
+
+/* A program sleeps long after a refusal, so the first one waits for room. A main loop must not wait at each try. */
+ROW(harm, only_the_first_refusal_waits)
+{
+	enum { REFUSALS = 200 };
+	struct trace t;
+	join_alone(&t, "refused");
+	step("pause 1");
+	struct timespec before, after;
+	cs_error_t err;
+	do {
+		clock_gettime(CLOCK_MONOTONIC, &before);
+		err = try_to_send(t.handle);
+	} while (err == CS_OK);
+	clock_gettime(CLOCK_MONOTONIC, &after);
+	EQUAL(err, CS_ERR_TRY_AGAIN);
+	CHECK((after.tv_sec - before.tv_sec) * 1e3 + (after.tv_nsec - before.tv_nsec) / 1e6 > 1); /* A busy machine only adds time. */
+	long sleeps = count_sleeps();
+	for (int i = 0; i < REFUSALS; i++)
+		try_to_send(t.handle);
+	CHECK(count_sleeps() - sleeps < REFUSALS / 2);
+	step("continue 1");
+	OK(cpg_finalize(t.handle));
 }
 
 static bool forks_done;
