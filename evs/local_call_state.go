@@ -96,4 +96,7 @@ func (c *waitingCall) hasLasted(now int64) bool {
 
 // foundCycleAtOnce reports, for a stuck call, whether all programs in its cycle were blocked from the start. Then all of them
 // have gone on after their last reliefs.
+//
+// Such a cycle is found within a few checks. If one of the programs had to be waiting first, it takes about stuckTimeout. Half
+// of that separates the two cases, with the same margin for both.
 func (c *waitingCall) foundCycleAtOnce() bool { return c.since-c.began < stuckTimeout/2 }

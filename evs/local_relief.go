@@ -53,6 +53,9 @@ func (r *relief) applies(lastPass int64) bool {
 // noteCall notes that a call waits behind the message with this number, and whether it needs the relief. The stuck call
 // does. So do later ones until the processor has sent most of its share, which has so many datagrams: the program's next
 // replies would otherwise be stuck at once. The need ends when the program receives, because that reduces the backlog.
+//
+// "Most" is three quarters. While the relief applies, the processor is forgiven whenever it has used up its share. So the
+// need must end before that, or one relief would add a second share to the backlog. The exact fraction is not critical.
 func (r *relief) noteCall(now progress, number uint64, share int64) {
 	isUnfinished := number <= r.granted.accepted || now.sent-r.granted.sent < share*3/4
 	if isUnfinished && now.received == r.granted.received && now.at-r.granted.at < reliefTime {
