@@ -220,8 +220,7 @@ func TestPromptReaderBesideASlowOneKeepsReceivingInALargeGroup(t *testing.T) {
 	const members, size, rate = 12, 64, 32_000
 	for name, slowID := range map[string]evs.ProcessorID{"at the sequencer": readerID, "at another member": firstFlooderID} {
 		t.Run(name, func(t *testing.T) {
-			defaults := func(c *evs.Config) { c.Limits = evs.Limits{} }
-			run(t, members, defaults, func(w *world) {
+			run(t, members, useDefaultLimits, func(w *world) {
 				w.read(slowID, rate)
 				prompt := w.read(members, 1e12)
 				w.send(members-1, load{to: work, size: size})
@@ -239,8 +238,7 @@ func TestPromptReaderBesideASlowOneKeepsReceivingInALargeGroup(t *testing.T) {
 
 // A member must report a blocked reader whether its other slow readers are older or newer handles.
 func TestSteadyReadersHideNoDeadlockOfTwoServers(t *testing.T) {
-	defaults := func(c *evs.Config) { c.Limits = evs.Limits{} }
-	run(t, 4, defaults, func(w *world) {
+	run(t, 4, useDefaultLimits, func(w *world) {
 		const requestBytes = 1000 * messageBytes
 		servers := []evs.ProcessorID{1, 2}
 		groupOf := func(id evs.ProcessorID) []evs.Group { return []evs.Group{evs.GroupNamed(fmt.Sprint("to or from ", id))} }
