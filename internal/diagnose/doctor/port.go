@@ -66,8 +66,8 @@ func (f *Finding) join(other Finding) {
 	}
 }
 
-// resetsLink warns of ethtool -G and -L, for which drivers make their queues again.
-const resetsLink = "may take the link down for seconds, so run it while this host is no member"
+// resetsLink is the warning for ethtool -G and -L, which make the driver rebuild its queues.
+const resetsLink = "may take the link down for seconds, so run it before the processor starts"
 
 // ring compares the receive ring with the window, all of which can arrive before a core reads it.
 func (r *report) ring(p *Port, windowDatagrams int) {
