@@ -241,7 +241,9 @@ func TestSteadyReadersHideNoDeadlockOfTwoServers(t *testing.T) {
 	run(t, 4, useDefaultLimits, func(w *world) {
 		const requestBytes = 1000 * messageBytes
 		servers := []evs.ProcessorID{1, 2}
-		groupOf := func(id evs.ProcessorID) []evs.Group { return []evs.Group{evs.GroupNamed(fmt.Sprint("to or from ", id))} }
+		groupOf := func(id evs.ProcessorID) []evs.Group {
+			return []evs.Group{evs.GroupNamed(fmt.Sprint("to or from ", id))}
+		}
 		addSteadyReaders := func(source evs.ProcessorID) {
 			for _, id := range servers {
 				r := &reader{Handle: w.open(id, evs.HandleOptions{QueueBytes: 64 << 10}, groupOf(source)...)}
