@@ -134,6 +134,7 @@ func (h *history) verdict() *Result {
 		}
 	}
 	r.Notes = append(r.Notes, notes...)
+	r.adviseOnLookalikes()
 	return r
 }
 

@@ -240,10 +240,10 @@ func TestPasses(t *testing.T) {
 		shares []float64
 		want   string
 	}{
-		{false, []float64{0.02, 0.02, 0.02}, `^node3 loses [\d.]+ % of what arrives: [^|]*$`},
+		{false, []float64{0.02, 0.02, 0.02}, `^note: to tell [^|]* \| node3 loses [\d.]+ % of what arrives: [^|]*$`},
 		{false, []float64{0.02, 0, 0.02}, `\| node3 loses [\d.]+ % of what arrives, in two of three passes: [^|]*$`},
 		{false, []float64{0.02, 0, 0}, `note: node3 loses [12][\d.]* % of what arrives, in one of three passes.* \| no fault is proven`},
-		{true, []float64{0, 0, 0.02, 0, 0}, `^timeline of 5 passes: .* pass 1: no fault .* pass 3: node3 loses .* pass 4: no fault \| node3 loses [12].* in one of 5 passes: `},
+		{true, []float64{0, 0, 0.02, 0, 0}, `^timeline of 5 passes: .* pass 1: no fault .* pass 3: node3 loses .* pass 4: no fault \| note: to tell [^|]* \| node3 loses [12].* in one of 5 passes: `},
 		{true, []float64{0, 0.02, 0, 0, 0, 0, 0.02}, `\| node3 loses (1.9|2).* in two of 7 passes: `},
 		{true, []float64{0, 0, 0, 0}, `pass 1: no fault \| all 8 hosts are fine$`},
 	} {
