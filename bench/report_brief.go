@@ -73,6 +73,9 @@ func span(us float64) string {
 
 func briefColumns(runs []Scenario) []column {
 	others := []column{briefP50, briefP99, timedColumn}
+	if sweepsSizes(runs) { // The line has no room for both MB/s and the number of samples.
+		others = []column{megabytes, briefP50, briefP99}
+	}
 	if slices.ContainsFunc(runs, func(s Scenario) bool { return s.hitsMember() }) {
 		others = []column{briefP50, briefP99, briefMax}
 	}
@@ -101,7 +104,17 @@ func briefSummaryColumns(rows []row) []column {
 	for i := range rows {
 		runs = append(runs, rows[i].Scenario)
 	}
+	if sweepsSizes(runs) {
+		others = slices.Insert(others, 0, megabytes)
+	}
 	return briefSubject(runs, append(others, rightColumn)...)
+}
+
+// sweepsSizes reports whether the runs are undisturbed floods of several sizes, which only MB/s can compare.
+func sweepsSizes(runs []Scenario) bool {
+	isOther := func(s Scenario) bool { return s.Rate+s.Load > 0 || s.Echo || s.disturbed() }
+	differs := func(s Scenario) bool { return s.Size != runs[0].Size }
+	return !slices.ContainsFunc(runs, isOther) && slices.ContainsFunc(runs, differs)
 }
 
 func onlyEchoes(rows []row) bool {

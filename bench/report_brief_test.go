@@ -45,6 +45,28 @@ func TestBriefTable(t *testing.T) {
 	}
 }
 
+func TestSweepOfSizesHasMegabytes(t *testing.T) {
+	var runs []Scenario
+	var results []Result
+	for _, size := range []int{64, 1 << 20} {
+		s := Default()
+		s.Size = size
+		s.Repetition = 1
+		runs = append(runs, s.named())
+		r := resultOf(s.named(), 1000, 1)
+		r.MBPerS = 1048.6
+		results = append(results, r)
+	}
+	var rows, medians bytes.Buffer
+	newRunTable(&rows, runs, false).row(&results[1])
+	writeSummary(&medians, results, false)
+	for _, text := range []string{rows.String(), medians.String()} {
+		if !strings.Contains(text, "MB/s") || !strings.Contains(text, "1048.6") {
+			t.Error(text)
+		}
+	}
+}
+
 func TestWhatWasChecked(t *testing.T) {
 	run := func(change func(*Result)) Result {
 		r := resultOf(Default().named(), 1, 1)

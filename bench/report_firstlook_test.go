@@ -143,12 +143,13 @@ func TestShareOfTheLinkReplacesAMisleadingSocketLimit(t *testing.T) {
 		probedMbps, plainRate float64
 		want                  string
 	}{
-		"full links":                {1000, 950, rate + 1, "link: 90 %"},
-		"a virtual card":            {10_000, 1000, rate / 2, "link: 90 %"},
-		"a card without a speed":    {0, 1800, rate / 2, "link: 50 %"},
-		"a probe that was too slow": {1000, 400, rate / 2, "link: 90 %"},
-		"no known speed":            {0, 0, rate / 2, "unknown"},
-		"fast links":                {10_000, 0, 2 * rate, ">250,000"},
+		"full links":                 {1000, 950, rate + 1, "link: 90 %"},
+		"a virtual card":             {10_000, 1000, rate / 2, "link: 90 %"},
+		"a card without a speed":     {0, 1800, rate / 2, "link: 50 %"},
+		"a probe that was too slow":  {1000, 400, rate / 2, "link: 90 %"},
+		"no known speed":             {0, 0, rate / 2, "unknown"},
+		"a port with a small buffer": {10_000, 0, rate / 2, "unknown"},
+		"fast links":                 {10_000, 0, 2 * rate, ">250,000"},
 	} {
 		results := firstLookOn(t, "node%d", slices.Repeat([]Card{{Mbps: c.cardMbps}}, 3)...)
 		results = filter(results, func(r Result) bool { return r.Size == 1350 })
@@ -164,6 +165,16 @@ func TestShareOfTheLinkReplacesAMisleadingSocketLimit(t *testing.T) {
 		screen := screenOf(results)
 		if !strings.Contains(screen, "125,000 125,000 "+c.want) || strings.Contains(screen, "has lost") != strings.HasPrefix(c.want, ">") {
 			t.Errorf("%s: want %q: %s", name, c.want, screen)
+		}
+	}
+}
+
+func TestGROIsInUseOnlyIfDatagramsWereMerged(t *testing.T) {
+	for packets, want := range map[uint64]string{5: "GRO yes", 50: "GRO no"} {
+		r := resultOf(Default().named(), 1, 1)
+		r.addState(&worker.State{GSO: "on", GRO: "on", SentData: 50, ReceivedDatagrams: 50, ReceivedTrains: packets})
+		if got := strings.Join(r.batchingNotes(), " "); !strings.Contains(got, want) {
+			t.Errorf("50 datagrams in %d packets: %s", packets, got)
 		}
 	}
 }

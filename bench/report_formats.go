@@ -92,7 +92,7 @@ var csvHead = []any{
 	"configuration_changes", "tries", "repeated", "lacked_cpu", "socket_fallback",
 	"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
 	"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect", "setup",
-	"reads_p50_us", "reads_p99_us", "datagrams_per_send", "datagrams_per_receive",
+	"reads_p50_us", "reads_p99_us", "datagrams_per_send", "datagrams_per_receive", "probe_p99_us",
 }
 
 // WriteCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
@@ -114,7 +114,7 @@ func WriteCSV(w io.Writer, results []Result) error {
 			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS,
 			r.DurationS, link.SharePercent, link.DroppedPercent, r.ProbeUS.p50(),
 			r.Variant, strings.Join(r.effectNotes(r.NotInEffect), " | "), r.Setup,
-			r.LatencyReadsUS.p50(), r.LatencyReadsUS.p99(), r.DatagramsPerSend, r.DatagramsPerReceive)...)
+			r.LatencyReadsUS.p50(), r.LatencyReadsUS.p99(), r.DatagramsPerSend, r.DatagramsPerReceive, r.ProbeUS.p99())...)
 	}
 	return t.WriteCSV(w)
 }

@@ -144,8 +144,12 @@ func sectionOf(results []Result) webpage.Section {
 	if !repeated {
 		columns = filter(columns, func(c column) bool { return c.head != rateRange.head && c.head != maxGap.head })
 	}
-	for _, c := range columns {
-		t.Head = append(t.Head, c.head)
+	withUnits := map[string]column{p50.head: briefP50, p99.head: briefP99, maxColumn.head: briefMax}
+	for i, c := range columns {
+		if readable, ok := withUnits[c.head]; ok {
+			columns[i] = readable
+		}
+		t.Head = append(t.Head, columns[i].head)
 	}
 	var runs []Scenario
 	for i := range rows {
@@ -155,7 +159,7 @@ func sectionOf(results []Result) webpage.Section {
 				cells[n] = rows[i].engineLabel()
 			}
 			if rows[i].RateNotReached {
-				cells[slices.Index(t.Head, p50.head)] = "rate not reached"
+				cells[slices.Index(t.Head, briefP50.head)] = "rate not reached"
 			}
 			t.Rows = append(t.Rows, pageCells(cells))
 		}

@@ -81,7 +81,11 @@ func TestReportsShowTheLatencyOfReads(t *testing.T) {
 	for name, write := range map[string]func(io.Writer, []Result) error{"JSON": WriteJSON, "CSV": WriteCSV, "HTML": WriteReport} {
 		var text strings.Builder
 		testenv.Must(t, write(&text, []Result{r}))
-		if !strings.Contains(text.String(), "123.4") {
+		want := "123.4"
+		if name == "HTML" {
+			want = "<td>123 µs</td>"
+		}
+		if !strings.Contains(text.String(), want) {
 			t.Errorf("%s lacks the latency:\n%s", name, &text)
 		}
 	}

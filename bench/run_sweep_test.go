@@ -74,6 +74,22 @@ func TestKneeNamesWhatElseMayHaveLimitedIt(t *testing.T) {
 	}
 }
 
+func TestKneeOfAnEvenNumberOfRoundsIsARateThatWasRun(t *testing.T) {
+	plan := planOf(t, func(q *Request) {
+		q.Rates = []float64{1000, 100_000}
+		q.Repeat = 2
+	})
+	results := modelled(plan, 1e9)
+	for _, r := range pointers(results) {
+		if r.Repetition == 2 && r.Rate > 1000 {
+			r.LatencyUS.P99 = 2 * r.P99BoundUS
+		}
+	}
+	if got, want := sweeps(results)[0].describeKnee(), "3,000 messages/s (3,000 … 300,000)"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestKneeNamesTheDisksOfAMajority(t *testing.T) {
 	results := modelled(planOf(t, func(q *Request) { q.Rates = []float64{500, 950} }), 1000)
 	slow, fast := HostResult{DiskWriteUS: &Delay{P99: 16e3}}, HostResult{DiskWriteUS: &Delay{P99: 500}}
