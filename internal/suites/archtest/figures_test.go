@@ -32,12 +32,12 @@ func TestFiguresAreThoseOfTheRecording(t *testing.T) {
 		"p99Millis":   r.column("p99_us", 1000),
 		"maxMillis":   r.column("max_us", 1000),
 		"probeMillis": r.column("probe_p50_us", 1000),
+		"probeTail":   r.column("probe_p99_us", 1000),
 		"linkShare":   r.column("link_share_percent", 1),
 		"dropped":     r.column("link_dropped_percent", 1),
 		"gap":         r.column("gap_ms", 1),
 		"perSend":     r.column("datagrams_per_send", 1),
 		"perReceive":  r.column("datagrams_per_receive", 1),
-		"megabytes":   r.column("mb_per_s", 1),
 		"megabits":    r.column("mb_per_s", 1./8),
 		"cpuPerByte":  r.column("cpu_ns_per_byte", 1),
 		"value":       r.column("value", 1),
@@ -223,10 +223,19 @@ func (r *recording) column(column string, unit float64) func(selector string) ro
 	}
 }
 
-// seconds returns for how long the runs were measured.
-func (r *recording) seconds(selector string) string {
-	_, middle, _ := r.column("duration_s", 1)(selector).summary()
-	return strings.TrimSuffix(twoDigits(math.Round(10*middle)/10), ".0")
+// seconds returns for how long the runs were measured, as a range if the selectors differ in that.
+func (r *recording) seconds(selectors ...string) string {
+	var lengths rounds
+	for _, selector := range selectors {
+		_, middle, _ := r.column("duration_s", 1)(selector).summary()
+		lengths = append(lengths, math.Round(10*middle)/10)
+	}
+	low, _, high := lengths.summary()
+	format := func(v float64) string { return strings.TrimSuffix(twoDigits(v), ".0") }
+	if low < high {
+		return format(low) + " to " + format(high)
+	}
+	return format(low)
 }
 
 // rounds has one figure of a run for each round. It is 0 in a round in which the run was wrong.
