@@ -32,7 +32,7 @@ import (
 //	share*share_count    as many records as that field says
 //	share*               records up to the end of the frame or body
 //
-// A field with the name 0 is reserved, and 0.
+// A field with the name 0 is reserved, and 0. A line that begins with # is a comment.
 //
 //go:embed format.txt
 var Format string
@@ -55,7 +55,7 @@ func parse(format string) map[string][]field {
 	for line := range strings.Lines(format) {
 		words := strings.Fields(line)
 		switch {
-		case len(words) == 0:
+		case len(words) == 0 || line[0] == '#':
 		case line[0] != ' ':
 			record = words[0]
 		default:
