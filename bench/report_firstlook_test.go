@@ -169,12 +169,14 @@ func TestShareOfTheLinkReplacesAMisleadingSocketLimit(t *testing.T) {
 	}
 }
 
-func TestGROIsInUseOnlyIfDatagramsWereMerged(t *testing.T) {
-	for packets, want := range map[uint64]string{5: "GRO yes", 50: "GRO no"} {
+func TestGROIsInUseOnlyIfEachHostGotMergedDatagrams(t *testing.T) {
+	for packets, want := range map[[2]uint64]string{{5, 5}: "GRO yes", {50, 50}: "GRO no", {5, 50}: "GRO no", {50, 5}: "GRO no"} {
 		r := resultOf(Default().named(), 1, 1)
-		r.addState(&worker.State{GSO: "on", GRO: "on", SentData: 50, ReceivedDatagrams: 50, ReceivedTrains: packets})
+		for _, n := range packets {
+			r.addState(&worker.State{GSO: "on", GRO: "on", SentData: 50, ReceivedDatagrams: 50, ReceivedTrains: n})
+		}
 		if got := strings.Join(r.batchingNotes(), " "); !strings.Contains(got, want) {
-			t.Errorf("50 datagrams in %d packets: %s", packets, got)
+			t.Errorf("two hosts got 50 datagrams each, in %d packets: %s", packets, got)
 		}
 	}
 }
