@@ -16,7 +16,8 @@ from ._stream import READ_AHEAD, Stream, printable
 FAILED, UNAVAILABLE, INVALID, DENIED, CONFLICT, FORGOTTEN = range(6)  # FAILED stands for no error frame
 HELLO_TIMEOUT = 5.0  # seconds that a replica waits for a hello
 _ERRORS = {DENIED: DeniedError, CONFLICT: ConflictError, FORGOTTEN: ForgottenError}
-_WELCOME, _ERROR = 4, 9
+_WELCOME, _HEARTBEAT, _ERROR = 4, 5, 9
+_HEARTBEAT_BYTES = 12
 _MAX_HELLO, _MAX_FRAME = 4096, 1 << 30
 
 
@@ -59,6 +60,7 @@ class Link(Stream):
         self.heard = self._began = now  # time at which the peer last showed progress
         self.connected = False  # whether the peer has accepted the connection
         self.answering = False  # whether a frame has arrived
+        self.notice = ""  # the replica's reason for a late welcome, until the search has noted it
         self.welcome: bytes | None = None
         self.failure: Failure | None = None
         self._opening: Iterator[int] = iter(())
@@ -138,6 +140,8 @@ class Link(Stream):
                 if kind == _WELCOME:
                     self.welcome = body
                     return
+                if kind == _HEARTBEAT and len(body) > _HEARTBEAT_BYTES:
+                    self.notice = printable(body[_HEARTBEAT_BYTES:])
             elif kind != _WELCOME:
                 yield kind, body
         self.limit = max(READ_AHEAD, 4 + length)

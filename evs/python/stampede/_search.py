@@ -265,6 +265,9 @@ class Search:
     def _check_link(self, attempt: _Attempt, link: Link, now: float) -> bool:
         """Handles what has arrived, and reports whether that includes the welcome."""
         next(link.frames(now), None)
+        if link.notice:
+            self.failures.note(link.place, Failure(UNAVAILABLE, link.notice, in_frame=True), now)
+            link.notice = ""
         if link.failure:
             self.failures.note(link.place, link.failure, now)
             self._remove(attempt)

@@ -94,6 +94,11 @@ class Searching(unittest.TestCase):
         self.assertEqual(world.most_attempts, 6)
         self.check(fixed(*[FROZEN] * 8, GOOD), "127.0.0.9", 2.4)
 
+    def test_a_heartbeat_gives_the_reason_for_a_late_welcome(self):
+        held = (0.75, struct.pack("<IB12x", 17, 5) + b"held")
+        self.assertEqual(fixed(held).trouble, "127.0.0.1:1: held")
+        self.check(fixed(held, held, GOOD), "127.0.0.3", 0.6)
+
     def test_a_slow_lookup_falls_back_to_the_last_addresses(self):
         origin = _search.Origin()
         World(["name"], lambda *_: GOOD, {"name": (0, hosts(2))}, origin)

@@ -88,6 +88,14 @@ func AppendHeartbeat(b []byte, number uint64, sum uint32) []byte {
 	return le.AppendUint32(le.AppendUint64(appendHead(b, TypeHeartbeat, 0), number), sum)
 }
 
+// AppendNotice appends a heartbeat whose text says why the welcome is late. Clients up to 0.17.0 ignore the text.
+func AppendNotice(b []byte, text string) []byte {
+	text = text[:min(len(text), MaxHello-1-fixedBytes[TypeHeartbeat])]
+	b = appendHead(b, TypeHeartbeat, len(text))
+	b = append(b, make([]byte, fixedBytes[TypeHeartbeat])...)
+	return append(b, text...)
+}
+
 // AppendEvent appends an event.
 func AppendEvent(b []byte, number uint64, sum uint32, topic uint64, event []byte) []byte {
 	b = le.AppendUint32(le.AppendUint64(appendHead(b, TypeEvent, len(event)), number), sum)
