@@ -89,7 +89,8 @@ func TestSignalPrintsTheBacklogUnlessASecondFollows(t *testing.T) {
 		_, err = g.out.Peek(1)
 		testenv.Must(t, err)
 		g.signal(t, syscall.SIGTERM)
-		if notice, err := bufio.NewReader(stderr).ReadString('\n'); !strings.Contains(notice, "a second signal ends the program at once") {
+		notices := bufio.NewReader(stderr)
+		if notice, err := notices.ReadString('\n'); !strings.Contains(notice, "a second signal ends the program at once") {
 			t.Fatalf("the notice is %q: %v", notice, err)
 		}
 		if signals == 1 {
@@ -98,12 +99,15 @@ func TestSignalPrintsTheBacklogUnlessASecondFollows(t *testing.T) {
 			}
 			continue
 		}
-		// Without the grace, the notice can precede the moment at which signals get their default effect again.
+		// The earliest of these signals count as copies of the first.
 		rig.Until(t, "a further signal has ended recv", func() bool {
 			cmd.Process.Signal(syscall.SIGTERM)
 			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", cmd.Process.Pid))
 			return strings.Contains(string(stat), ") Z ")
 		})
+		if notice, err := notices.ReadString('\n'); !strings.Contains(notice, "are lost") {
+			t.Errorf("the forced exit says %q: %v", notice, err)
+		}
 		if o := g.end(t); o.status != -1 {
 			t.Errorf("status %d, want death by a signal", o.status)
 		}
