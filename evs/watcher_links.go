@@ -235,7 +235,7 @@ func (w *watcher) awaitReach(ctx context.Context, kept []int) error {
 		if try == tries || len(kept) == 0 {
 			return fmt.Errorf("evs: cannot remove the links %v, because no other link works with the processors %v: "+
 				"first add a link at all hosts, and wait until stampede links shows it both ways; or restart this processor if only its own address changes. "+
-				"For another port, network or multicast address, stop all hosts before you start any", removed, unreached)
+				"For another port, network or multicast address, stop all hosts before you start any, unless the others already use it", removed, unreached)
 		}
 		time.Sleep(pause)
 	}

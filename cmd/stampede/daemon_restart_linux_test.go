@@ -67,7 +67,7 @@ func TestChangeOfASharedSettingAsksToStopAllHosts(t *testing.T) {
 	want(false, check, reload, status)
 	write(1, 0, "max-message = 100000")
 	want(true, check, reload, status)
-	first.await(t, "level=WARN", "agree on max-message")
+	first.await(t, "level=WARN", "agree on max-message", "if the other hosts already run with the new value")
 	if o := run(t, reload...); !strings.Contains(o.stdout, "stop all hosts first") {
 		t.Errorf("the standard output asks for a restart of one host: %s", o.stdout)
 	}

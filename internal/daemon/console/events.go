@@ -130,11 +130,13 @@ func names(members []evs.GroupMember) string {
 	return cmp.Or(strings.Join(list, ", "), "none")
 }
 
-// processes is like names, with the process IDs: alice[714] (1), alice[723] (1)
+// processes is like names, with the process IDs that are known: alice[714] (1), alice[723] (1)
 func processes(members []evs.GroupMember) string {
 	members = slices.Clone(members)
 	for i := range members {
-		members[i].Name += fmt.Sprintf("[%d]", members[i].PID)
+		if members[i].PID != 0 {
+			members[i].Name += fmt.Sprintf("[%d]", members[i].PID)
+		}
 	}
 	return names(members)
 }

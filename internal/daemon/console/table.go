@@ -62,6 +62,9 @@ func cell(name string, value any) string {
 		if bytes {
 			return Bytes(float64(v))
 		}
+		if name == "pid" && v == 0 { // the process is unknown
+			return "-"
+		}
 		return fmt.Sprint(v)
 	case uint64:
 		if name == "id" {

@@ -137,6 +137,9 @@ func TestNobodyIsThere(t *testing.T) {
 	if len(all) != 1 || all[0].Grade != doctor.Bad || !strings.Contains(all[0].Found, "0 of 1") {
 		t.Errorf("%+v", all)
 	}
+	if change := all[0].Change[0]; !strings.Contains(change, "use unicast (peers), and across routers raise ttl") {
+		t.Error(change)
+	}
 	r.Hosts[0].Address = netip.MustParseAddrPort("127.0.0.1:5501")
 	if change := r.Judge(0)[0].Change[0]; !strings.Contains(change, "set bind") {
 		t.Error(change)

@@ -149,6 +149,19 @@ func (r *refusing) get(b []byte, from netip.AddrPort) (found []netip.AddrPort) {
 	return found
 }
 
+func TestRefusalTellsListedHostsFromStrangers(t *testing.T) {
+	listed := netip.MustParseAddrPort("192.0.2.8:5000")
+	for _, from := range []netip.AddrPort{listed, netip.MustParseAddrPort("192.0.2.9:5000")} {
+		r := newRefusing(t, listed)
+		for ; r.now < 5*second; r.now += second {
+			r.get(joinOf(t, 8, cluster, seal.Key{2}), from)
+		}
+		if got := r.Refusal(r.now); got.Stranger != (from != listed) || !strings.Contains(got.Text, "another cluster") {
+			t.Errorf("%v: %+v", from, got)
+		}
+	}
+}
+
 // A datagram whose header was damaged is not taken for one with another key or version.
 func TestDamageIsNoOtherKey(t *testing.T) {
 	r, from := newRefusing(t), netip.MustParseAddrPort("192.0.2.8:5000")
