@@ -10,15 +10,16 @@ import (
 
 // A held replica (see replication.Core.Held) answers commands and queries late, but its clients may have no other one.
 // So it lets each client decide. It ends the connections that it has, and answers new ones only after heldSilence. Meanwhile
-// a client tries its other addresses, and takes the first welcome. A client that is still there has found no better replica.
+// a client tries its other addresses, and takes the first welcome. A notice follows the silence, for clients with a long
+// timeout, which have not tried the others yet. A client that is still there after that has found no better replica.
 
 const (
 	// heldSilence lets a client with the default timeout of 300 ms pass two held replicas, and be welcomed by a third one.
 	heldSilence = 750 * time.Millisecond
 
 	// heldPatience is how long a client stays with a replica that sends nothing at all, before it must search again. Another
-	// replica may have returned, or the client's timeout may exceed heldSilence. A replica that is only slow keeps its
-	// clients, because their requests would lose their place in its send queue.
+	// replica may have returned, or a client of 0.17.0 or older may have a timeout above heldSilence. A replica that is only
+	// slow keeps its clients, because their requests would lose their place in its send queue.
 	heldPatience = 5 * time.Second
 )
 

@@ -143,14 +143,47 @@ func TestHeldReplicaKeepsItsFollowers(t *testing.T) {
 	})
 }
 
-// The client's timeout exceeds heldSilence, so it takes the held replica for a working one.
-func TestClientSearchesAgainIfItsReplicaSendsNothing(t *testing.T) {
+// The timeout exceeds heldSilence, so only the notice tells these clients that the replica is held.
+func TestClientsWithALongTimeoutPassAHeldReplica(t *testing.T) {
 	withFeeds(t, 3, nil, func(s *fedService) {
 		s.hold(0)
 		time.Sleep(2 * time.Second)
 		o := s.portOptions(0, 1)
 		o.Timeout = 2 * time.Second
-		ctx, cancel := context.WithTimeout(s.ctx, heldPatience+2*time.Second)
+		s.useFor(3*time.Second, o, time.Second)
+	})
+}
+
+func TestClientsWithALongTimeoutReturnToAHeldReplicaIfTheOthersAreDown(t *testing.T) {
+	withFeeds(t, 3, nil, func(s *fedService) {
+		s.holdBriefly(0, 3*time.Second, 0)
+		o := s.portOptions(0, 1)
+		o.Timeout = 2 * time.Second
+		dial := o.Dial
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address != "0" {
+				return nil, net.ErrClosed
+			}
+			return dial(ctx, address)
+		}
+		s.useFor(15*time.Second, o, 5*time.Second)
+	})
+}
+
+// The client stays at its last address, which is held. Meanwhile, the replica at its first one has returned.
+func TestClientSearchesAgainIfItsReplicaSendsNothing(t *testing.T) {
+	withFeeds(t, 3, nil, func(s *fedService) {
+		s.hold(0)
+		time.Sleep(2 * time.Second)
+		o := s.portOptions(1, 0)
+		dial, returnsAt := o.Dial, time.Now().Add(2*heldSilence)
+		o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+			if address == "1" && time.Now().Before(returnsAt) {
+				return nil, net.ErrClosed
+			}
+			return dial(ctx, address)
+		}
+		ctx, cancel := context.WithTimeout(s.ctx, heldPatience+3*time.Second)
 		defer cancel()
 		c, err := client.Connect(ctx, o)
 		testenv.Must(s.T, err)

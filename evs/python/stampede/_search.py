@@ -178,6 +178,7 @@ class _Attempt:
     work: Link | Future[list[str]]  # a connection up to its welcome, or a lookup
     began: float
     overdue: bool = False  # whether the peer has been silent for Service.silence
+    has_next: bool = False  # whether it belongs to the first round, and a further place follows there
 
 
 @dataclass
@@ -206,6 +207,7 @@ class Search:
         self._attempts: list[_Attempt] = []  # oldest first
         self._turns = [_Turn() for _ in service.addresses]
         self._begun = 0  # number of turns that the present round has begun
+        self._repeats = False  # whether the first round is over
         first = origin.place.address + origin.failed if origin.place else 0
         self._order = [(first + n) % len(self._turns) for n in range(len(self._turns))]
         if not origin.failed:
@@ -268,6 +270,10 @@ class Search:
         if link.notice:
             self.failures.note(link.place, Failure(UNAVAILABLE, link.notice, in_frame=True), now)
             link.notice = ""
+            # The replica cannot send. Its silence was too short to make a patient search try the others.
+            if attempt.has_next:
+                self._remove(attempt)
+                return False
         if link.failure:
             self.failures.note(link.place, link.failure, now)
             self._remove(attempt)
@@ -300,6 +306,7 @@ class Search:
                 doublings = min((self._round_at - self._began) / _PAUSE_DOUBLING, 32)
                 self._round_at = now + min(_MIN_PAUSE * (2**doublings - 1), _MAX_PAUSE) * _jitter.uniform(0.5, 1)
                 self._begun = 0
+                self._repeats = True
             last = self._order[self._begun - 1]
             if self._begun and self._is_awaited(last) and not self._turns[last].overdue:
                 return
@@ -362,7 +369,8 @@ class Search:
         except OSError as error:
             self.failures.note(place, Failure(FAILED, str(error)), now)
             return
-        attempt = _Attempt(place, link, now)
+        is_last = not self._turns[place.address].hosts and place.address == self._order[-1]
+        attempt = _Attempt(place, link, now, has_next=not self._repeats and not is_last)
         self._attempts.append(attempt)
         link.open(*self._service.addresses[place.address], self._service.tls, self._hello)
         self._check_link(attempt, link, now)
