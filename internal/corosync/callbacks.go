@@ -65,6 +65,7 @@ func (c *Conn) Convert(e *evs.Event) (events []byte, end bool) {
 		c.s.known.Store(e.Config.ID.Epoch)
 	}
 	if e.Kind == evs.Regular {
+		c.s.regular.Store(max(e.Config.ID.Epoch, c.s.regular.Load()))
 		return k.enterRing(e.Config), false
 	}
 	if e.Kind != evs.GroupChanged || len(k.memberships) == 0 || e.GroupChange.Group != k.memberships[0].key {

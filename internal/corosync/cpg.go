@@ -25,9 +25,18 @@ func (c *Conn) Groups() []evs.Group {
 	return c.groups[:min(len(c.groups), 1)]
 }
 
-// Undecided reports whether a CPG program may know of a ring, and not yet whether that is quorate. Meanwhile no message of CPG is
-// sent or delivered. Programs such as pmxcfs rely on that: they act on a message according to the last quorum that they were told.
+// Undecided reports whether a CPG program may know of a ring, and not yet whether that is quorate.
 func (s *Service) Undecided() bool { return s.known.Load() > s.decided.Load() }
+
+// DeliveryWaits reports whether the message that the processor's loop is routing must not reach a CPG program before
+// AwaitDecided returns. Programs such as pmxcfs act on a message according to the last quorum that they were told.
+//
+// The last messages of a ring that is not quorate do not wait. After a merge, programs would take them for the majority's.
+func (s *Service) DeliveryWaits() bool { return s.Undecided() && s.regular.Load() != s.lost.Load() }
+
+// unsettled reports whether this or another member may lack the quorum's result for a ring that a CPG program may know of.
+// If a message were sent meanwhile, and the ring ended, that member's programs would judge it by the result of the next ring.
+func (s *Service) unsettled() bool { return s.known.Load() > s.settled.Load() }
 
 // AwaitDecided waits until Undecided is false. It returns false if the service ends or done is closed before that.
 func (s *Service) AwaitDecided(done <-chan struct{}) bool {

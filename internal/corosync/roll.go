@@ -19,7 +19,7 @@ import (
 // when the ring has ended. A request goes to the processor at once if
 //
 //   - the last roll call has returned within rollCallValidity,
-//   - the quorum of the present ring is decided, and
+//   - the quorum of the present ring is decided at all members, and
 //   - no earlier request of any program waits.
 //
 // Otherwise it waits in a requestQueue, and not in the processor's send queue, where it would hold up the votes.
@@ -57,7 +57,7 @@ func (r *rollCall) admit() bool {
 		r.start()
 	}
 	// The quorum is checked after the age, because a roll call also returns when its ring ends.
-	return age <= rollCallValidity && !r.s.Undecided() && r.waiting.isEmpty()
+	return age <= rollCallValidity && !r.s.unsettled() && r.waiting.isEmpty()
 }
 
 // enqueue adds a request to those that wait, and returns its number.
@@ -76,12 +76,14 @@ func (r *rollCall) start() {
 
 // run makes a roll call if one is due, and then executes the requests that have waited for it.
 func (r *rollCall) run() {
-	r.s.AwaitDecided(r.ctx.Done())
+	if r.s.unsettled() {
+		r.s.awaitDecision(r.ctx.Done(), func() bool { return !r.s.unsettled() })
+	}
 	if r.age() > rollCallValidity/2 {
 		r.call()
 	}
 	for range r.waiting.length() {
-		if r.s.Undecided() && r.ctx.Err() == nil {
+		if r.s.unsettled() && r.ctx.Err() == nil {
 			break
 		}
 		r.waiting.executeFirst()

@@ -138,6 +138,40 @@ func TestCPGMessageIsNotSentInARingThatIsNeverDecided(t *testing.T) {
 	})
 }
 
+// The quorum device of the other host is late. If the ring ended first, its program would never learn that this ring had lost.
+func TestCPGMessageIsNotSentWhileAnotherMemberIsUndecided(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
+		q := h.quorum
+		q.host.Do(func() { q.othersWait = true })
+		c.cut.Store(int32(other.id))
+		h.program.wantEvents(3*cutToken, "[2]")
+		h.program.send("after")
+		h.program.wantEvents(cutToken)
+		q.host.Do(func() { q.othersWait = false })
+		h.program.wantEvents(time.Second, "after")
+	})
+}
+
+// The next ring may be quorate, and then the program would commit a message that the majority lacks.
+func TestCPGLastMessageOfARingThatIsNotQuorateDoesNotWaitForTheNextResult(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
+		q := h.quorum
+		q.host.Do(func() { q.loses = true })
+		h.program.send("before")
+		h.program.wantMessage([]byte("before"))
+		q.decide(false)
+		c.cut.Store(int32(other.id))
+		h.program.send("in flight")
+		h.program.wantEvents(3*cutToken, "in flight", "[2]")
+
+		// Messages of the next ring still wait for its result.
+		c.hosts[other.id%3].program.send("next ring")
+		h.program.wantEvents(cutToken)
+		q.decide(true)
+		h.program.wantEvents(time.Second, "next ring")
+	})
+}
+
 func TestCPGMessageInFlightIsNotDeliveredByAStopWithoutAQuorumResult(t *testing.T) {
 	forEachHost(t, func(t *testing.T, c *cutCluster, h, _ *cutHost) {
 		h.quorum.decide(false)

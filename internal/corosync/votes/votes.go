@@ -90,6 +90,9 @@ func (s *Service) Receive(from uint32, message []byte) {
 // Undecided implements corosync.Quorum.
 func (s *Service) Undecided() bool { return s.outdated || !s.machine.Decided() }
 
+// OthersUndecided implements corosync.Quorum.
+func (s *Service) OthersUndecided() bool { return s.machine.OthersUndecided() }
+
 // Result implements corosync.Quorum.
 func (s *Service) Result() quorum.Result { return s.announced }
 

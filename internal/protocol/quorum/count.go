@@ -69,6 +69,7 @@ func (m *Machine) count() {
 	if !m.own.Has(DeviceVotes) {
 		withDevice += m.deviceVotes
 	}
+	m.needsDevice = m.settings.Expected != 0 && !wins(withDevice-m.deviceVotes) && wins(withDevice)
 	r.Quorate = m.settings.Expected == 0 || wins(r.Votes) || m.deviceHas(DeviceVotes) && wins(withDevice)
 	if !r.Quorate && !m.Decided() && m.deviceHas(awaitsDevice) && wins(withDevice) {
 		return // an early "not quorate" would stop the services of a part that is about to win

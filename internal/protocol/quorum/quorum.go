@@ -80,6 +80,7 @@ type Machine struct {
 	// outgrown turns TwoNode off: since its last reload, the host has learned that the cluster is larger.
 	outgrown    bool
 	deviceVotes uint32 // votes that the quorum device can cast
+	needsDevice bool   // whether the last count found that the members win only with the votes of the quorum device
 	deadline    int64  // time (ns) at which a quorum device that is alive counts as dead, unless it polls again
 }
 
@@ -115,6 +116,11 @@ func (m *Machine) announce(quorate bool) {
 
 // Decided reports whether Result is that of the latest configuration.
 func (m *Machine) Decided() bool { return m.members != nil && m.result.Ring == m.own.Ring }
+
+// OthersUndecided reports whether this host is Decided, while another member may still wait for its quorum device.
+func (m *Machine) OthersUndecided() bool {
+	return m.Decided() && m.needsDevice && m.any(func(r Report) bool { return r.Has(awaitsDevice) })
+}
 
 // Result returns the count of the last configuration that was decided.
 func (m *Machine) Result() Result { return m.result }

@@ -387,6 +387,35 @@ func TestDevice(t *testing.T) {
 	c.want(1, false, 1, 3)
 }
 
+func TestOthersAreUndecidedOnlyWhileTheirDeviceMatters(t *testing.T) {
+	c := newCluster(t, 4, Settings{Expected: 5, DeviceVotes: 1})
+	want := func(when string, undecided bool) {
+		t.Helper()
+		c.settle()
+		if c.hosts[1].Decided() == undecided || c.hosts[2].OthersUndecided() != undecided {
+			t.Errorf("%s: host 1 is decided: %v; host 2 waits for it: %v", when, c.hosts[1].Decided(), c.hosts[2].OthersUndecided())
+		}
+	}
+	c.form(1, 2, 3, 4)
+	for _, m := range c.hosts {
+		m.RegisterDevice(true)
+		m.Poll(0, c.ring, true)
+	}
+	c.form(1, 2, 3)
+	want("a majority of the hosts", false)
+	for _, vote := range []bool{true, false} {
+		c.form(1, 2)
+		c.hosts[2].Poll(0, c.ring, vote)
+		want("one device has answered", true)
+		c.hosts[1].Poll(0, c.ring, vote)
+		want("both have answered", false)
+	}
+	c.form(1, 2)
+	c.hosts[2].Poll(0, c.ring, true)
+	c.hosts[1].Step(30)
+	want("a device has timed out", false)
+}
+
 func TestAMasterSharesTheVoteOfItsDevice(t *testing.T) {
 	c := newCluster(t, 4, Settings{Expected: 5, DeviceVotes: 1})
 	c.form(1, 2)
