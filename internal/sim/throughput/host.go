@@ -134,8 +134,12 @@ func (w *world) pass(h *host) int64 {
 	if w.Timed {
 		began = threadTime()
 	}
-	w.receive(h)
+	for w.receive(h) && w.spent(h) < core.DrainTime {
+	}
+	received := w.spent(h)
+	h.queue.Limit.Begin()
 	h.out, _ = h.core.Step(w.Now, core.Input{Queue: h.queue, Overruns: h.overruns, ReleasedDeliveries: h.released})
+	again := h.queue.Limit.End()
 	h.todo.add(Pass, 1, 0)
 	h.todo[Pass].members += int64(w.Hosts)
 	for i := range h.out.Trains {
@@ -150,14 +154,20 @@ func (w *world) pass(h *host) int64 {
 	w.lap(h, Pass)
 	w.send(h)
 	w.lap(h, Send)
+	sent := w.spent(h)
 	w.deliver(h)
 	w.fillQueue(h)
+	h.more = h.more || again
+	h.queue.Limit.NotePass(core.PassTimes{Receive: received, Step: sent - received, Rest: w.spent(h) - sent})
 	took := max(1, int64(w.costs.total(&h.todo)+h.correction))
 	h.tally.work.addAll(&h.todo)
 	h.tally.busy += took
 	h.todo = work{}
 	return took
 }
+
+// spent returns the modeled time, in ns, of what a host has done in its present pass.
+func (w *world) spent(h *host) int64 { return int64(w.costs.total(&h.todo)) }
 
 // lap adds the time since the last lap to a step; to none if it is NumSteps. It does
 // nothing unless the steps are being measured.
@@ -172,13 +182,15 @@ func (w *world) lap(h *host, s Step) {
 	w.lastLap = w.stopwatch()
 }
 
-// receive gives the protocol what has arrived.
-func (w *world) receive(h *host) {
+// receive gives the protocol what has arrived, and returns what core.NeedsDrain says of that.
+func (w *world) receive(h *host) (again bool) {
+	var arrivals [core.ArrivalsPerPass]batch.Received
 	n := min(len(h.inbox), core.ArrivalsPerPass)
 	if n > 0 {
 		h.todo.add(Call, 1, 0)
 	}
-	for _, t := range h.inbox[:n] {
+	for i, t := range h.inbox[:n] {
+		arrivals[i] = t.arrival
 		a := t.arrival
 		a.Time = t.at
 		h.buffered -= charge(len(a.Bytes), t.count)
@@ -197,6 +209,7 @@ func (w *world) receive(h *host) {
 	rest := copy(h.inbox, h.inbox[n:])
 	clear(h.inbox[rest:])
 	h.inbox = h.inbox[:rest]
+	return core.NeedsDrain(arrivals[:n])
 }
 
 // countDatagram counts an arrival, and returns the step that it is work for.
@@ -278,6 +291,7 @@ func (w *world) fillQueue(h *host) {
 	for h.filledAt = w.Now; h.nextMessage <= w.Now; {
 		_, err := h.queue.Append(&m, body)
 		if err == batch.ErrFull {
+			h.queue.NoteFull()
 			break
 		}
 		if err != nil {
