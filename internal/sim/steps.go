@@ -17,7 +17,8 @@ func (w *world) drain(n *node, now int64) (took int64) {
 	for {
 		count := w.receive(n, now)
 		took += int64(count) * n.receiveTime()
-		if count < core.ArrivalsPerPass || took >= core.DrainTime || w.failure != nil { // all arrivals are single datagrams
+		needsDrain := count == core.ArrivalsPerPass // All arrivals are single datagrams.
+		if !needsDrain || took >= core.DrainTime || n.queue.HasNews() || w.failure != nil {
 			return took
 		}
 		w.coverage.Drains++

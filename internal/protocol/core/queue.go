@@ -15,6 +15,7 @@ type Queue struct {
 	announcements
 	empty   bool
 	held    bool
+	news    bool // whether a message has found the queue empty since the last Take
 	flooded bool // whether a sender has found the queue full since it was last empty
 
 	// Limit is used only by Take. So the goroutine that calls Take needs no lock for it.
@@ -62,6 +63,7 @@ func (q *Queue) take(dst []batch.Datagram) (n, backlog int) {
 	}
 	backlog += len(q.waiting)
 	q.empty = backlog == 0
+	q.news = false
 	if n < len(dst) { // otherwise the rest waits for credit, and the protocol knows when that comes
 		q.held = backlog > 0
 	}
@@ -76,8 +78,12 @@ func (q *Queue) TookBarrier() bool { return q.tookBarrier }
 func (q *Queue) NoteAppended() bool {
 	wake := q.empty
 	q.empty = false
+	q.news = q.news || wake
 	return wake
 }
+
+// HasNews reports whether the queue has got messages since a step left it empty, and they are not a flood.
+func (q *Queue) HasNews() bool { return q.news && !q.flooded }
 
 // HoldsBack reports whether datagrams wait for memory, which Release brings.
 func (q *Queue) HoldsBack() bool { return q.held }

@@ -134,7 +134,7 @@ func (w *world) pass(h *host) int64 {
 	if w.Timed {
 		began = threadTime()
 	}
-	for w.receive(h) && w.spent(h) < core.DrainTime {
+	for w.receive(h) && w.spent(h) < core.DrainTime && !h.queue.HasNews() {
 	}
 	received := w.spent(h)
 	h.queue.Limit.Begin()
