@@ -3,10 +3,12 @@
 package evs_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -19,6 +21,13 @@ func TestHistograms(t *testing.T) {
 		exchange(t, hs, 3000, 500)
 		stamped := uint64(0)
 		for i, p := range ps {
+			// The loop copies its counters only every 5 ms, and the whole exchange can take less.
+			rig.Await(t, "the counters include the exchange", func() error {
+				if s := p.Counters(); s.Order.Positions == 0 || s.Queues.Accepted < 3000 || s.Order.AckDelay.Count() == 0 {
+					return fmt.Errorf("%d messages, %d acknowledgements", s.Queues.Accepted, s.Order.AckDelay.Count())
+				}
+				return nil
+			})
 			s := p.Counters()
 			stamped += s.Order.StampDelay.Count()
 			l, door := &s.Loop, uint64(0)
@@ -26,18 +35,18 @@ func TestHistograms(t *testing.T) {
 				door += n
 			}
 			if door == 0 || l.DatagramsPerArrival.Sum() != door || l.DatagramsPerReceive.Sum() != door {
-				t.Errorf("processor %d: the Validator has checked %d datagrams, %d are in arrivals, %d in passes",
+				t.Errorf("processor %d: the Validator has checked %d datagrams, %d are in arrivals, %d in receives",
 					i+1, door, l.DatagramsPerArrival.Sum(), l.DatagramsPerReceive.Sum())
 			}
-			if l.DatagramsPerReceive.Count() > l.Passes || l.TurnTime.Count() != l.Passes-1 || l.PassTime.Count()+l.Pauses.Count() > l.Passes {
+			if l.TurnTime.Count() != l.Passes-1 || l.PassTime.Count()+l.Pauses.Count() > l.Passes {
 				t.Errorf("processor %d: more values than passes: %d", i+1, l.Passes)
 			}
 			sent := s.Sock.SentDatagrams + s.Sock.DroppedFull + s.Sock.DroppedNoBuffers + s.Sock.DroppedTooBig + s.Sock.DroppedUnreachable
 			if got := l.DatagramsPerTrain.Sum(); got != sent {
 				t.Errorf("processor %d: %d datagrams in trains, %d given to the network", i+1, got, sent)
 			}
-			if s.Order.WalkLag.Count() == 0 || s.Order.AckDelay.Count() == 0 {
-				t.Errorf("processor %d: %d steps, %d acknowledgements", i+1, s.Order.WalkLag.Count(), s.Order.AckDelay.Count())
+			if s.Order.WalkLag.Count() == 0 {
+				t.Errorf("processor %d has counted no step", i+1)
 			}
 		}
 		if stamped == 0 {

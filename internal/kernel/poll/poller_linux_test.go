@@ -120,3 +120,30 @@ func TestPollerTime(t *testing.T) {
 		ready = p.mustSleep(t, time.Hour)
 	}
 }
+
+// Leaving epoll and returning costs system calls, so one full receive between two sleeps must not cause it.
+func TestPollerIsMutedOnlyWhileTheLoopIsBusy(t *testing.T) {
+	defer hang(t)()
+	p, write := pipePoller(t)
+	write()
+	for _, c := range []struct {
+		receives []int // packets of each receive since a sleep
+		muted    bool
+	}{
+		{receives: []int{64}},
+		{receives: []int{manyPackets, 0}, muted: true},
+		{receives: []int{manyPackets - 1, manyPackets - 1, 0}},
+		{receives: make([]int, MuteAfter)},
+		{receives: make([]int, MuteAfter+1), muted: true},
+	} {
+		for _, packets := range c.receives {
+			p.CountReceive(packets)
+		}
+		if p.muted != c.muted {
+			t.Errorf("muted is %v after %d receives, the first with %d packets", p.muted, len(c.receives), c.receives[0])
+		}
+		if ready := p.mustSleep(t, -1); ready != 1 || p.muted {
+			t.Errorf("the next sleep finds %b, and muted is %v", ready, p.muted)
+		}
+	}
+}

@@ -70,6 +70,9 @@ func (q *Queue) take(dst []batch.Datagram) (n, backlog int) {
 	return n, backlog
 }
 
+// InPortions tells package order whether the present step goes on with a flood that Limit has interrupted.
+func (q *Queue) InPortions() bool { return q.Limit.active && q.Limit.resumes }
+
 // TookBarrier tells package order whether the last call of Take has returned an announcement with Barrier set.
 func (q *Queue) TookBarrier() bool { return q.tookBarrier }
 

@@ -17,6 +17,7 @@ type StepLimit struct {
 	taken   int64 // datagrams that were taken since Begin
 	active  bool  // whether a step is between Begin and End
 	reached bool  // whether the limit has left datagrams in the queue since Begin
+	resumes bool  // whether it had done so in the step before
 }
 
 const (
@@ -39,6 +40,7 @@ type PassTimes struct {
 func (l *StepLimit) Begin() {
 	l.taken = 0
 	l.active = true
+	l.resumes = l.reached
 	l.reached = false
 }
 
