@@ -62,8 +62,8 @@ func (q *Queue) take(dst []batch.Datagram) (n, backlog int) {
 		q.tookBarrier = true
 	}
 	backlog += len(q.waiting)
-	q.empty = backlog == 0
 	q.news = false
+	q.empty = backlog == 0
 	if n < len(dst) { // otherwise the rest waits for credit, and the protocol knows when that comes
 		q.held = backlog > 0
 	}
