@@ -11,8 +11,14 @@ type portionSource interface {
 }
 
 // stampBeforePortion gives positions to what has arrived, if this processor is the sequencer and sends in portions.
+//
+// It does nothing while stamps must keep a gap. The early stamp for one member would begin the next gap, so a member that
+// sends steadily would keep those after it from being stamped.
 func (s *Session) stampBeforePortion(now int64, q Source) {
-	if p, ok := q.(portionSource); ok && s.walk.isSequencer() && p.InPortions() {
+	if !s.walk.isSequencer() || s.flow.StampGap() > 0 {
+		return
+	}
+	if p, ok := q.(portionSource); ok && p.InPortions() {
 		s.Advance(now)
 	}
 }
