@@ -101,6 +101,7 @@ func TestCPGRequestsAfterACutReturnAfterTheChangeAndTheQuorum(t *testing.T) {
 		c.cut.Store(int32(h.id))
 		second := h.join(2)
 		h.program.send("after")
+		h.program.call(abi.CallCPGMembers, "g") // The daemon reads the two connections in any order.
 		second.close()
 		h.program.wantEvents(3*cutToken, "[1]")
 		h.quorum.decide(true)
