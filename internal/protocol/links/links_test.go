@@ -274,3 +274,43 @@ func TestFormerPeerFollowsRemovedLinks(t *testing.T) {
 		t.Errorf("the status is %+v", got)
 	}
 }
+
+// While the configuration changes, Hellos arrive and no Step judges the paths. A pass reads them before it learns of an
+// overrun or a pause.
+func TestExcusedGapIsNoFaultAfterAChange(t *testing.T) {
+	gap := func(r *rig) {
+		for i := range 21 {
+			r.number++
+			r.Hello(r.now, r.other, Place{1, address(1, 2)}, &wire.Hello{Number: r.number, Link: 1, Lists: []byte{0b11, 0}}, 0)
+			if i == 20 {
+				r.Hello(r.now, r.other, Place{0, address(0, 2)}, &wire.Hello{Number: r.number, Lists: []byte{0b11, 0}}, 0)
+			}
+		}
+	}
+	overrun := func(r *rig) { r.Excuse(r.now) }
+	pause := func(r *rig) { r.now += 2 * excuseTime }
+	notePause := func(r *rig) { r.Paused(r.now, 2*excuseTime) }
+	for _, c := range []struct {
+		name   string
+		events []func(*rig)
+		want   Fault
+	}{
+		{"without an excuse", []func(*rig){gap}, Lossy},
+		{"after the excuse has ended", []func(*rig){overrun, pause, gap}, Lossy},
+		{"after an overrun", []func(*rig){overrun, gap}, None},
+		{"in the pass that reports an overrun", []func(*rig){gap, overrun}, None},
+		{"after a pause", []func(*rig){overrun, pause, notePause, gap}, None},
+		{"in the pass that reports a pause", []func(*rig){overrun, pause, gap, notePause}, None},
+	} {
+		r := newRig(false)
+		r.hear(5, 0b11, 0, 1)
+		for _, event := range c.events {
+			event(r)
+		}
+		r.now += 2 * excuseTime
+		r.hear(1, 0b11, 0, 1)
+		if got := r.other.find(Place{0, address(0, 2)}).fault; got != c.want {
+			t.Errorf("a gap %s: the fault is %v, want %v", c.name, got, c.want)
+		}
+	}
+}

@@ -202,7 +202,24 @@ func (p *Peer) bestLinks() (links set) {
 const excuseTime = 150 * ms
 
 // Excuse notes that this host has dropped datagrams or has not run, so that no path is blamed.
-func (t *Table) Excuse(now int64) { t.excusedUntil = now + excuseTime }
+func (t *Table) Excuse(now int64) {
+	t.excusedUntil = now + excuseTime
+	t.forgetLosses()
+}
+
+// forgetLosses forgets the Hellos that all paths have lost. A pass receives before its step brings the excuse, so it may
+// have counted the gap already. And while the configuration changes, judge may not run before the excuse has ended.
+func (t *Table) forgetLosses() {
+	if !t.several {
+		return
+	}
+	for p := range t.others() {
+		for _, x := range p.paths {
+			clear(x.lost[:])
+			x.lostPadded = 0
+		}
+	}
+}
 
 // Paused notes that this host has not run for d ns. That time counts neither toward the timeout of a path nor toward
 // the grace period of Excuse, because the datagrams that show a path's state may still be waiting in the socket.
@@ -212,6 +229,7 @@ func (t *Table) Paused(now, d int64) {
 	}
 	if t.excusedUntil > now-d {
 		t.excusedUntil = min(t.excusedUntil+d, now+excuseTime)
+		t.forgetLosses()
 	}
 	for p := range t.others() {
 		for _, x := range p.paths {

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"net/netip"
 	"testing"
 
 	"stampede/internal/protocol/links"
@@ -55,6 +56,33 @@ func TestPausesAreNoSilence(t *testing.T) {
 	m.pauses.detect(now)
 	if !m.neighbours.isHeard(p, now) || m.Counters.Pauses != 1 {
 		t.Error("after its own pause, the processor takes the others for silent")
+	}
+}
+
+// The Hellos of one link may still wait in their socket after a pause, while those of another were read.
+func TestPausesAreNoSilenceOfALink(t *testing.T) {
+	const pause = 60 * ms
+	own := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.1:5501"), netip.MustParseAddrPort("10.0.1.1:5501")}
+	other := []netip.AddrPort{netip.MustParseAddrPort("10.0.0.2:5501"), netip.MustParseAddrPort("10.0.1.2:5501")}
+	for late, want := range map[int64]links.Fault{0: links.Silent, pause: links.None} {
+		m, p, now := newProcessor(), new(links.Peer), int64(5000*ms)
+		table := links.New(own, false, nil)
+		m.pauses.table = table
+		table.SetAddresses(p, other)
+		for link, a := range other {
+			table.Confirm(now, p, links.Place{Link: uint8(link), Address: a})
+		}
+		table.Begin(now, []*links.Peer{nil, p}, []netip.AddrPort{own[0], other[0]}, 20*ms)
+		for n := range uint64(10) {
+			table.Hello(now, p, links.Place{Link: 1, Address: other[1]}, &wire.Hello{Number: n + 1, Link: 1, Lists: []byte{0b11, 0}}, 0)
+		}
+		now += pause
+		m.pauses.expectedBy = now - late
+		m.pauses.detect(now)
+		table.Step(now, 0, func(int64, int, uint64, int64, bool) {})
+		if got := table.Status(now, p, 1000*ms)[0].Fault; got != want {
+			t.Errorf("after a step that was %d ms late, the link's fault is %v, want %v", late/ms, got, want)
+		}
 	}
 }
 
