@@ -102,7 +102,7 @@ class Searching(unittest.TestCase):
     def test_a_patient_client_stays_at_a_held_replica_only_after_it_has_tried_the_others(self):
         held = (0.75, struct.pack("<IB12x", 17, 5) + b"held" + WELCOME)
         self.check(fixed(held, GOOD, silence=2), "127.0.0.2", 0.75)
-        self.check(World(["name"], lambda host, _: held, {"name": (0, hosts(2))}, silence=2), "127.0.0.2", 1.5)
+        self.check(World(["name"], lambda *_: held, {"name": (0, hosts(2))}, silence=2), "127.0.0.2", 1.5)
         self.check(fixed(held, silence=2), "127.0.0.1", 0.75)
         self.check(fixed(DOWN, held, silence=2), "127.0.0.2", 0.75)
         self.check(fixed(held, DOWN, silence=2), "127.0.0.1", 1.5)
