@@ -30,8 +30,10 @@ type rollCall struct {
 	waiting *requestQueue
 
 	origin   time.Time
-	answered atomic.Int64 // time at which the last roll call returned, in ns since origin
+	answered atomic.Int64 // time at which the last valid roll call returned, in ns since origin
 	running  atomic.Bool  // whether the goroutine of run exists
+
+	maxDuration time.Duration // longest time that the next roll call may take; only the goroutine of run uses it
 }
 
 // rollCallValidity is for how long after a cut a request can still be sent in the old ring. A shorter time would make
@@ -40,7 +42,7 @@ type rollCall struct {
 const rollCallValidity = 20 * time.Millisecond
 
 func newRollCall(s *Service) *rollCall {
-	r := &rollCall{s: s, waiting: newRequestQueue(), origin: time.Now().Add(-2 * rollCallValidity)}
+	r := &rollCall{s: s, waiting: newRequestQueue(), origin: time.Now().Add(-2 * rollCallValidity), maxDuration: stallTime}
 	r.ctx, r.cancel = context.WithCancel(s.ctx)
 	return r
 }
@@ -79,10 +81,16 @@ func (r *rollCall) run() {
 	if r.s.unsettled() {
 		r.s.awaitDecision(r.ctx.Done(), func() bool { return !r.s.unsettled() })
 	}
+	stops := false
 	if r.age() > rollCallValidity/2 {
-		r.call()
+		stops = r.call() != nil
 	}
-	for range r.waiting.length() {
+	// The age is checked after the length, so that no request is included that arrived while the daemon was frozen.
+	n := r.waiting.length()
+	if r.age() > rollCallValidity && !stops {
+		n = 0
+	}
+	for range n {
 		if r.s.unsettled() && r.ctx.Err() == nil {
 			break
 		}
@@ -95,14 +103,26 @@ func (r *rollCall) run() {
 }
 
 // call makes one roll call. It fails only if the daemon stops.
-func (r *rollCall) call() {
+//
+// A roll call that takes far longer than the last one is not valid. The daemon may have been frozen while the answers
+// waited in its socket, and the other members may have excluded it since.
+func (r *rollCall) call() error {
+	began := time.Since(r.origin)
 	err := evs.ErrWouldBlock
 	for err == evs.ErrWouldBlock {
 		err = friend.Of(r.s.p).CallRoll(r.ctx)
 	}
-	if err == nil {
-		r.answered.Store(int64(time.Since(r.origin)))
+	if err != nil {
+		return err
 	}
+	now := time.Since(r.origin)
+	if took := now - began; took > r.maxDuration {
+		r.maxDuration *= 2 // The network may have become slower for good.
+	} else {
+		r.maxDuration = took + stallTime
+		r.answered.Store(int64(now))
+	}
+	return nil
 }
 
 // Admit reports whether a message of CPG may go to the processor at once. Otherwise the caller must use Defer.

@@ -18,12 +18,16 @@ import (
 	"stampede/internal/testkit/bubble"
 )
 
-const cutToken = 3 * time.Second
+const (
+	cutToken  = 3 * time.Second
+	lateDelay = time.Second
+)
 
 // cutCluster is three daemons in place of Corosync, on a network from which a test can cut one of them.
 type cutCluster struct {
 	hosts []*cutHost
 	cut   atomic.Int32 // ID of the host that is cut off; 0 = none
+	late  atomic.Int32 // ID of the host that gets its datagrams lateDelay later; 0 = none
 }
 
 type cutHost struct {
@@ -40,7 +44,11 @@ func newCutCluster(t *testing.T) *cutCluster {
 	network.Carry = func(from, to netip.AddrPort, datagram []byte) {
 		cut := uint16(c.cut.Load())
 		if (from.Port() == cut) == (to.Port() == cut) {
-			network.Deliver(from, to, datagram, 100*time.Microsecond)
+			delay := 100 * time.Microsecond
+			if to.Port() == uint16(c.late.Load()) {
+				delay += lateDelay
+			}
+			network.Deliver(from, to, datagram, delay)
 		}
 	}
 	var addresses []netip.AddrPort
@@ -121,6 +129,27 @@ func TestCPGMessageInFlightAtACutReturnsAfterTheQuorum(t *testing.T) {
 		h.program.wantEvents(3 * cutToken)
 		h.quorum.decide(true)
 		h.program.wantEvents(time.Second, "in flight", "[1]")
+	})
+}
+
+// A daemon that was frozen finds such answers in its socket. They must not let it send in a ring that has excluded it.
+func TestCPGRollCallWithLateAnswersIsRepeated(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, _ *cutHost) {
+		c.late.Store(int32(h.id))
+		h.program.send("before")
+		time.Sleep(lateDelay / 4)
+		c.cut.Store(int32(h.id))
+		time.Sleep(lateDelay / 4)
+		h.program.send("after")
+		h.program.wantEvents(3*cutToken, "[1]", "before", "after")
+	})
+}
+
+func TestCPGRollCallSucceedsWhenTheNetworkStaysSlow(t *testing.T) {
+	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
+		c.late.Store(int32(other.id))
+		h.program.send("slow")
+		h.program.wantEvents(10*lateDelay, "slow")
 	})
 }
 
