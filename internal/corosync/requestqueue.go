@@ -22,6 +22,7 @@ type requestQueue struct {
 	executed uint64    // number of the last request that was executed; requests are numbered from 1
 	bytes    int       // memory of the requests in list
 	burst    int       // memory of all requests that were added since list was last empty
+	bursts   uint64    // number of times that list has become empty
 	stalled  bool      // whether the first request has been the first for stallTime
 	timer    *time.Timer
 }
@@ -34,10 +35,17 @@ type request struct {
 
 func (r request) bytes() int { return r.size + requestOverhead }
 
+// Sender counts the messages that one program has added to the queue since that was last empty. The zero value is ready for use.
+type Sender struct {
+	burst uint64 // value of requestQueue.bursts for which bytes counts
+	bytes int
+}
+
 const (
 	requestOverhead = 128      // estimated memory of a request without its message, in bytes
 	maxBurstBytes   = 64 << 10 // senders wait for an empty queue once so much was added to it, unless it has stalled
 	maxStalledBytes = 4 << 20  // senders wait while a stalled queue has more
+	maxLightBytes   = 16 << 10 // a sender that has added no more to a burst does not wait
 
 	// stallTime is far longer than a round trip, and far shorter than the timeouts of programs.
 	stallTime = 100 * time.Millisecond
@@ -87,6 +95,7 @@ func (q *requestQueue) executeFirst() {
 	if len(q.list) == 0 {
 		q.list = nil
 		q.burst = 0
+		q.bursts++
 		q.timer.Stop()
 	} else {
 		q.timer.Reset(stallTime)
@@ -101,9 +110,24 @@ func (q *requestQueue) noteStall() {
 	q.changed.Broadcast()
 }
 
-// awaitRoom waits until the sender of a message may go on.
-func (q *requestQueue) awaitRoom() {
-	q.await(func() bool { return q.burst <= maxBurstBytes || q.stalled && q.bytes <= maxStalledBytes })
+// awaitRoom waits until a sender that has added the message r may go on. Each sender has a little room of its own, so
+// that another program's flood does not block its calls. That room is renewed only when the queue is empty, or many
+// light senders could keep a flood waiting for ever.
+func (q *requestQueue) awaitRoom(s *Sender, r request) {
+	if !q.fitsOwnRoom(s, r) {
+		q.await(func() bool { return q.burst <= maxBurstBytes || q.stalled && q.bytes <= maxStalledBytes })
+	}
+}
+
+// fitsOwnRoom counts a message against its sender's own room, and reports whether it fits.
+func (q *requestQueue) fitsOwnRoom(s *Sender, r request) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if s.burst != q.bursts {
+		*s = Sender{burst: q.bursts}
+	}
+	s.bytes += r.bytes()
+	return s.bytes <= maxLightBytes
 }
 
 // awaitBriefly waits until a join or leave is executed, or the queue has stalled. Such requests have room of their own,

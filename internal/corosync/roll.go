@@ -131,9 +131,10 @@ func (s *Service) Admit() bool { return s.roll.admit() }
 
 // Defer makes another goroutine call send when a message of CPG may go to the processor, in the order of all requests.
 // size is the memory that the message takes until then. Defer blocks while too many requests wait.
-func (s *Service) Defer(size int, send func()) {
-	s.roll.enqueue(request{size: size, execute: send})
-	s.roll.waiting.awaitRoom()
+func (s *Service) Defer(from *Sender, size int, send func()) {
+	r := request{size: size, execute: send}
+	s.roll.enqueue(r)
+	s.roll.waiting.awaitRoom(from, r)
 }
 
 // Submit calls change, which changes the groups of a program, in the order of all requests. It returns when change has

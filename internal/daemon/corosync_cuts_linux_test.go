@@ -261,9 +261,18 @@ func TestCPGFloodBesideASilentHostTakesLimitedMemoryAndLosesNothing(t *testing.T
 		if n := written.Load() * messageBytes; n < 4<<20 || n > 6<<20 {
 			t.Errorf("the daemon has taken %d bytes", n)
 		}
+		began := time.Now()
+		second.send("light")
 		second.call(abi.CallCPGLeave, "")
+		if took := time.Since(began); took > 0 {
+			t.Errorf("beside the flood, the call of a light sender took %v of simulated time", took)
+		}
 		c.cut.Store(0)
-		got := slices.DeleteFunc(other.program.eventsFor(cutToken), func(e string) bool { return e == "[3]" })
+		events := other.program.eventsFor(cutToken)
+		if !slices.Contains(events, "light") {
+			t.Error("the message of the light sender is lost")
+		}
+		got := slices.DeleteFunc(events, func(e string) bool { return e == "[3]" || e == "light" })
 		if len(got) != messages || !slices.IsSorted(got) {
 			t.Errorf("%d of %d messages have arrived, or not in order", len(got), messages)
 		}

@@ -33,7 +33,7 @@ func (c *client) deferMessage(r *ipc.Request, g evs.Guarantee, groups []evs.Grou
 		}
 	}
 	if r.Flags&ipc.FlagConfirm == 0 {
-		c.s.corosync.Defer(len(body), func() {
+		c.s.corosync.Defer(&c.deferred, len(body), func() {
 			if _, err := send(); err != nil {
 				c.failDeferred(err)
 			}
@@ -44,7 +44,7 @@ func (c *client) deferMessage(r *ipc.Request, g evs.Guarantee, groups []evs.Grou
 		number uint64
 		err    error
 	}
-	c.s.corosync.Defer(len(body), func() { result.number, result.err = send() })
+	c.s.corosync.Defer(&c.deferred, len(body), func() { result.number, result.err = send() })
 	c.s.corosync.AwaitDeferred()
 	return result.number, result.err
 }
