@@ -41,6 +41,17 @@ type daemon struct {
 // disturbance is the panic of a play that did not go as its story says.
 type disturbance string
 
+// catchDisturbance ends the panic of a disturbance, and stores it. It must be deferred.
+func catchDisturbance(why *disturbance) {
+	switch cause := recover().(type) {
+	case nil:
+	case disturbance:
+		*why = cause
+	default:
+		panic(cause)
+	}
+}
+
 // playOnStampede plays a story once: a hang, a failed call or a ring without a cause is a fault. The failure timeout
 // outlasts the pauses of a busy machine.
 func playOnStampede(t *testing.T, probe string, layer rig.Layer, s story) story {
@@ -80,14 +91,8 @@ func tryOnDaemons(t *testing.T, probe string, layer rig.Layer, token time.Durati
 		for h := range d.hosts {
 			d.stop(h, true)
 		}
-		switch cause := recover().(type) {
-		case nil:
-		case disturbance:
-			why = cause
-		default:
-			panic(cause)
-		}
 	}()
+	defer catchDisturbance(&why)
 	return play(d, s), ""
 }
 

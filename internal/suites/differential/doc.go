@@ -19,4 +19,10 @@
 //	register H, unregister H  the quorum device at H, which polls while it is registered
 //	master H, mute H          the device sets master_wins, or stops polling
 //	arbiter H                 from now on, the devices vote for the part that has H
+//
+// Another test compares what programs of libcpg commit in a partition. It runs testdata/writer.c on three hosts, and
+// cuts off or stops each of them in turn. No writer may commit a message that the majority lacks. Their messages, group
+// changes and quorum notifications must come in an order that Corosync has, too. It also needs root and Corosync:
+//
+//	LONG_TESTS=1 go test ./internal/suites/differential -v -run Writers
 package differential
