@@ -21,8 +21,9 @@
 //	arbiter H                 from now on, the devices vote for the part that has H
 //
 // Another test compares what programs of libcpg commit in a partition. It runs testdata/writer.c on three hosts, and
-// cuts off or stops each of them in turn. No writer may commit a message that the majority lacks. Their messages, group
-// changes and quorum notifications must come in an order that Corosync has, too. It also needs root and Corosync:
+// cuts off or stops each of them in turn. No writer may commit a message that the majority lacks, unless it was in flight
+// when the writer's daemon stopped. Messages, group changes and quorum notifications must come in an order that Corosync
+// has, too. This test also needs root and Corosync, and takes about three minutes:
 //
 //	LONG_TESTS=1 go test ./internal/suites/differential -v -run Writers
 package differential
