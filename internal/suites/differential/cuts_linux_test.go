@@ -90,9 +90,15 @@ func playShortCut(p *partition) {
 	p.heal()
 }
 
-// stopUntilExcluded stops the victim's daemon, but not its writer, until the others have gone on.
+// stopUntilExcluded stops the victim's daemon, but not its writer, until the others have gone on. The witness pauses
+// just before, so that its answer to a flood, or Corosync's token, waits in the socket of the stopped daemon.
 func stopUntilExcluded(p *partition) {
-	p.signal(syscall.SIGSTOP)
+	const pause = 100 * time.Millisecond
+	p.signal(p.witness, syscall.SIGSTOP)
+	time.Sleep(pause)
+	p.signal(p.victim, syscall.SIGSTOP)
+	time.Sleep(pause) // a signal takes effect later
+	p.signal(p.witness, syscall.SIGCONT)
 	time.Sleep(inFlightTime)
 	p.write("cut")
 	awaitMajority(p)
@@ -100,14 +106,14 @@ func stopUntilExcluded(p *partition) {
 
 func playStop(p *partition) {
 	stopUntilExcluded(p)
-	p.signal(syscall.SIGCONT)
+	p.signal(p.victim, syscall.SIGCONT)
 }
 
 // playStopAndCut resumes a daemon that then finds itself alone.
 func playStopAndCut(p *partition) {
 	stopUntilExcluded(p)
 	p.cut(lab.Between(p.sides()))
-	p.signal(syscall.SIGCONT)
+	p.signal(p.victim, syscall.SIGCONT)
 	awaitMinority(p)
 	writeApartAndHeal(p)
 }

@@ -127,9 +127,9 @@ func (p *partition) sides() (minority, majority []int) {
 
 func (p *partition) heal() { testenv.Must(p.t, p.Lab.Heal(p.t.Context())) }
 
-// signal sends a signal to the victim's daemon.
-func (p *partition) signal(s syscall.Signal) {
-	testenv.Must(p.t, p.Hosts[p.victim.host-1].Daemon.Signal(s))
+// signal sends a signal to the daemon of a writer.
+func (p *partition) signal(w *writer, s syscall.Signal) {
+	testenv.Must(p.t, p.Hosts[w.host-1].Daemon.Signal(s))
 }
 
 // write makes the victim and the survivor send a word.
