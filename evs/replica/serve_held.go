@@ -9,9 +9,14 @@ import (
 )
 
 // A held replica (see replication.Core.Held) answers commands and queries late, but its clients may have no other one.
-// So it lets each client decide. It ends the connections that it has, and answers new ones only after heldSilence. Meanwhile
-// a client tries its other addresses, and takes the first welcome. A notice follows the silence, for clients with a long
-// timeout, which have not tried the others yet. A client that is still there after that has found no better replica.
+// So it lets each client decide:
+//
+//  1. It ends the connections that it has, and refuses a client's first hello. Clients of all releases then try their other addresses.
+//  2. It answers a client that returns, but only after heldSilence, so that a slower replica can still welcome that client first.
+//  3. A notice follows the silence. The replica may have mistaken a new client for a returning one of the same host, and
+//     with a long timeout, that client has not tried the others yet.
+//
+// A client that is still there after that has found no better replica.
 
 const (
 	// heldSilence lets a client with the default timeout of 300 ms pass two held replicas, and be welcomed by a third one.
@@ -25,14 +30,18 @@ const (
 
 var errHeld = errors.New("replica: not ready: " + heldProblem)
 
-// delayIfHeld stays silent for heldSilence if this replica is held, and could otherwise serve. It returns an error if the
-// client leaves meanwhile. Nothing is submitted before, so a client that finds another replica leaves no session behind.
-func (c *connection) delayIfHeld() error {
+// delayIfHeld refuses the client, or stays silent for heldSilence, if this replica is held and could otherwise serve. It also
+// returns an error if the client leaves meanwhile. Nothing is submitted before, so a client that finds another replica
+// leaves no session behind.
+func (c *connection) delayIfHeld(session port.Session) error {
 	if held, _ := c.r.driver.held(); !held {
 		return nil
 	}
 	if _, err := c.r.driver.serving(); err != nil {
 		return nil // the client is refused at once
+	}
+	if c.r.server.heldVisits.note(visitor{c.host(), session}, time.Now()) {
+		return errHeld
 	}
 	end := time.Now().Add(heldSilence)
 	c.conn.SetReadDeadline(end)

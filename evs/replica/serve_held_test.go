@@ -143,7 +143,22 @@ func TestHeldReplicaKeepsItsFollowers(t *testing.T) {
 	})
 }
 
-// The timeout exceeds heldSilence, so only the notice tells these clients that the replica is held.
+// Clients of 0.17.0 and older ignore the notice, so they must be gone before it.
+func TestClientWithALongTimeoutLeavesAHeldReplicaBeforeTheNotice(t *testing.T) {
+	withFeeds(t, 3, nil, func(s *fedService) {
+		s.hold(0)
+		time.Sleep(2 * time.Second)
+		o := s.portOptions(0, 1)
+		o.Timeout = 2 * time.Second
+		ctx, cancel := context.WithTimeout(s.ctx, heldSilence/2)
+		defer cancel()
+		c, err := client.Connect(ctx, o)
+		testenv.Must(s.T, err)
+		c.Close()
+	})
+}
+
+// These clients look alike, and their timeout exceeds heldSilence. So only the notice tells some of them that the replica is held.
 func TestClientsWithALongTimeoutPassAHeldReplica(t *testing.T) {
 	withFeeds(t, 3, nil, func(s *fedService) {
 		s.hold(0)

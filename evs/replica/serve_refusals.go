@@ -12,11 +12,10 @@ import (
 // refuse counts and logs why the connection is refused, and returns that error.
 func (c *connection) refuse(why error) error {
 	c.r.server.refused.Add(1)
-	var key refusal
+	key := refusal{host: c.host()}
 	address := "unknown"
 	if a := c.conn.RemoteAddr(); a != nil {
 		address = a.String()
-		key.host, _, _ = net.SplitHostPort(address)
 	}
 	if e, ok := errors.AsType[*port.Error](why); ok {
 		key.code = e.Code
@@ -55,4 +54,12 @@ func (l *refusalLog) admit(r refusal) bool {
 	}
 	l.logged[r] = true
 	return true
+}
+
+// host returns the client's IP address, or "" if the connection has none.
+func (c *connection) host() (host string) {
+	if a := c.conn.RemoteAddr(); a != nil {
+		host, _, _ = net.SplitHostPort(a.String())
+	}
+	return host
 }
