@@ -12,6 +12,16 @@ import (
 // healthy service, because each rare step is soon repaired. The explorer keeps a path to each kind of state that it has
 // seen, and goes on from the rarest kinds. So the costs of rare steps add up instead of multiplying. It is not exhaustive.
 //
+// It runs three to five hosts, with disks or in memory. A move is one fault or request, and the events that follow: a partition,
+// a delay, a crash, a lost disk, a snapshot, or one of up to three changes of the voters. The search continues from states that
+// have at most 20 entries and took at most 60 moves. It checks each commit, Promise and read, and that a connected majority
+// answers again. This command searches for longer than the tests do:
+//
+//	go test ./internal/replication -v -timeout 1h -run Explorer -explore 20m -explore-seed 100
+//
+// Neither the explorer nor the model checks deduplication, that simultaneous changes do not undo each other, the rules from
+// 17 on, mixed releases, or damaged disks. They can also miss a stall that a timeout ends.
+//
 // Its files are explorer_*_test.go:
 //
 //	cluster   the Cores, and their group, disks and machines
