@@ -50,6 +50,9 @@ func (l *StepLimit) End() (again bool) {
 	return l.reached
 }
 
+// HasLeftSome reports whether the limit has left datagrams in the queue in the last step.
+func (l *StepLimit) HasLeftSome() bool { return l.reached }
+
 // IsLong reports whether the last step was long. Only then does NotePass use its times.
 func (l *StepLimit) IsLong() bool { return l.taken >= minPerStep }
 
