@@ -222,7 +222,7 @@ func TestPromptReaderBesideASlowOneKeepsReceivingInALargeGroup(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			run(t, members, useDefaultLimits, func(w *world) {
 				w.read(slowID, rate)
-				prompt := w.read(members, 1e12)
+				prompt := w.read(members, 1e9)
 				w.send(members-1, load{to: work, size: size})
 				for second := range 10 {
 					before := prompt.bytes.Load()
@@ -253,7 +253,7 @@ func TestSteadyReadersHideNoDeadlockOfTwoServers(t *testing.T) {
 		}
 		addSteadyReaders(3)
 		time.Sleep(time.Second)
-		replies := w.read(3, 1e12)
+		replies := w.read(3, 1e9)
 		for _, id := range servers {
 			server := &reader{Handle: w.open(id, evs.HandleOptions{}, groupOf(id)...)}
 			reply := func(e *evs.Event) { w.failed("server", server.McastGroups(w.ctx, evs.Agreed, work, e.Payload)) }
