@@ -428,7 +428,7 @@ func TestHungPrograms(t *testing.T) {
 			p, err := evs.New(config)
 			must(t, errors.Join(err, p.Start(t.Context())))
 			time.Sleep(time.Second) // until both are in one configuration
-			for i := range fewer(6, 2) {
+			for i := range fewer(10, 2) {
 				h, err := p.Handle(evs.HandleOptions{})
 				must(t, errors.Join(err, h.Join(t.Context(), news)))
 				sendUntilBlocked(t, one, size, 7<<18) // nearly a share
