@@ -6,8 +6,18 @@ import "stampede/internal/protocol/core"
 // package evs all the same, a node tells package core the times that a host of its speed would measure. Fast nodes then
 // take 800 datagrams of a flood in a step, and slow ones 64.
 
-// sendTime is the time in ns that the node reports for sending one datagram: 0.5 to 8 µs.
-func (n *node) sendTime() int64 { return n.cost / 4 }
+// hasTinyWindow reports whether the node's window is too small for the product's shortest step. Most random worlds have
+// such windows. There, a step may be a single datagram, and sending is slower by as much as the window is smaller.
+func (n *node) hasTinyWindow() bool { return n.set.Window < 64 }
+
+// sendTime is the time in ns that the node reports for sending one datagram: 0.5 to 8 µs, unless its window is tiny.
+func (n *node) sendTime() int64 {
+	const usualWindow = 1024
+	if n.hasTinyWindow() {
+		return n.cost / 4 * usualWindow / n.set.Window
+	}
+	return n.cost / 4
+}
 
 // receiveTime is the time in ns that the node reports for receiving one datagram.
 func (n *node) receiveTime() int64 { return n.cost / 8 }
@@ -24,6 +34,14 @@ func (w *world) drain(n *node, now int64) (took int64) {
 		w.coverage.Drains++
 		overwrite(n.scratch)
 	}
+}
+
+// beginStep begins a step.
+func (n *node) beginStep() {
+	if n.hasTinyWindow() {
+		n.queue.Limit.Least = 1
+	}
+	n.queue.Limit.Begin()
 }
 
 // endStep ends a step that has sent so many datagrams. It reports whether the next pass is due at once.

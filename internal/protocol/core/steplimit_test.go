@@ -15,6 +15,7 @@ func TestStepLimitFollowsTheTimesOfPasses(t *testing.T) {
 	slow := pass{taken: 300, times: PassTimes{Step: 1200 * us}} // 4 µs for a datagram
 	for _, c := range []struct {
 		name   string
+		least  int64
 		passes []pass
 		want   int
 	}{
@@ -30,9 +31,10 @@ func TestStepLimitFollowsTheTimesOfPasses(t *testing.T) {
 		{name: "slow receiving", passes: []pass{{taken: 300, times: PassTimes{Receive: 1000 * us, Step: 1200 * us}}}, want: 250},
 		{name: "quick delivery", passes: []pass{{taken: 300, times: PassTimes{Step: 1200 * us, Rest: 130 * us}}}, want: 100},
 		{name: "costly delivery", passes: []pass{{taken: 300, times: PassTimes{Step: 1200 * us, Rest: 2000 * us}}}, want: 1500},
+		{name: "a smaller minimum", least: 2, passes: []pass{{taken: 3, times: PassTimes{Step: 9000 * us}}}, want: 2},
 		{name: "a day's pause", passes: []pass{{taken: 300, times: PassTimes{Receive: 86_400e9, Step: 1200 * us}}}, want: unlimited},
 	} {
-		var l StepLimit
+		l := StepLimit{Least: c.least}
 		for _, p := range c.passes {
 			l.Begin()
 			l.noteTaken(p.taken, false)
