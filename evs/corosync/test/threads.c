@@ -71,7 +71,10 @@ ROW(threads, several_dispatchers)
 	for (size_t i = 0; i < COUNT(threads); i++)
 		EQUAL(pthread_create(&threads[i], NULL, dispatch_all, NULL), 0);
 	for (int round = 0; round < 3; round++) {
-		OK(cpg_join(shared.handle, group("threads")));
+		cs_error_t err;
+		/* A join is refused until a thread has dispatched the last leave. */
+		UNTIL((err = cpg_join(shared.handle, group("threads"))) != CS_ERR_EXIST || round == 0);
+		OK(err);
 		send_numbers(NULL);
 		if (round < 2)
 			OK(cpg_leave(shared.handle, group("threads")));
