@@ -16,10 +16,10 @@ import (
 // merges the datagrams, and delivers them to the members of the group. The decoy joins no group, and receives nothing.
 
 // openDecoy opens the decoy if the socket needs one. A failure only costs CPU time, so it is no error.
-func (s *nativeSocket) openDecoy() error {
+func (s *nativeSocket) openDecoy() {
 	p := s.plan
 	if !p.v6 || !p.multicast() || p.loopback || s.status.info.GRO.Mode != ModeOn {
-		return nil
+		return
 	}
 	var err error
 	s.decoy, err = newUDP(true)
@@ -29,7 +29,6 @@ func (s *nativeSocket) openDecoy() error {
 	if err != nil {
 		s.status.degrade("gro on a bond, VLAN or bridge", err)
 	}
-	return nil
 }
 
 func (s *nativeSocket) bindDecoy() error {
