@@ -143,12 +143,13 @@ func ExampleHandle_Close() {
 	// Output: still intact
 }
 
-// The memory of the message is the caller's again with the event Released.
+// The memory of the message is the caller's again with the event Released. Encryption would copy the message, so
+// this processor is insecure, and stays on loopback.
 func ExampleHandle_McastZeroCopy() {
-	p, h, g := alone("example-lend")
+	p, h, g := member(evs.Config{Cluster: "example-lend", ID: 1, Insecure: true, Bind: netip.MustParseAddrPort("127.0.0.1:0")}, evs.GroupNamed("news"))
 	defer p.Close()
 	ctx := context.Background()
-	page := make([]byte, 64<<10)
+	page := make([]byte, 256<<10)
 	number, err := h.McastZeroCopy(ctx, evs.Agreed, []evs.Group{g}, [][]byte{page})
 	if err != nil {
 		log.Fatal(err)

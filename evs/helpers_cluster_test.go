@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
@@ -58,6 +59,7 @@ func configs(t testing.TB, n int, tr transport) []evs.Config {
 	cluster := fmt.Sprintf("test-%d-%d", os.Getpid(), rand.Uint64())
 	for i := range cs {
 		cs[i] = evs.Config{Cluster: cluster, ID: evs.ProcessorID(i + 1), Expect: evs.Expected{IDs: start}, StartTogether: true, Bind: ports[i], Logger: quiet}
+		friend.Field(&cs[i]).InClear = true // so that tests can read and forge datagrams; see sealed
 		if tr == multicast {
 			cs[i].Bind = netip.AddrPortFrom(ports[i].Addr(), 0)
 			cs[i].Multicast = netip.AddrPortFrom(netip.AddrFrom4([4]byte{239, 77, 1, 1}), ports[n].Port())

@@ -100,7 +100,8 @@ func TestKeysThatDiffer(t *testing.T) {
 		says  [2][]string // on one line
 	}{
 		"another key":       {[2][]string{{"--key", one}, {"--key", two}}, [2][]string{{problem, second}, {problem, first}}},
-		"one without a key": {[2][]string{{"--key", one}, nil}, [2][]string{{problem, "in the clear"}, {problem, first, "no key"}}},
+		"one in the clear":  {[2][]string{{"--key", one}, {"--insecure"}}, [2][]string{{problem, "in the clear"}, {problem, first, "no key"}}},
+		"one without a key": {[2][]string{{"--key", one}, nil}, [2][]string{{problem, "the same key file"}, {problem, first, "no key"}}},
 		"an old key":        {[2][]string{{"--key", one}, {"--key", changing(1, 0)}}, [2][]string{{together}, {together}}},
 		"while it changes":  {[2][]string{{"--key", changing(0, 1)}, {"--key", changing(1, 0)}}, [2][]string{{together}, {together}}},
 	} {

@@ -95,7 +95,7 @@ func TestFuzzOfARunningGroup(t *testing.T) {
 	kept := filepath.Join(t.TempDir(), "kept")
 	script := `
 ip link set lo up multicast on && ip route add 239.0.0.0/8 dev lo || exit
-node() { exec "$0" node --id $1 --bind 127.0.0.1:550$1 --multicast 239.192.7.1:5500 --rate 100 >/dev/null 2>&1; }
+node() { exec "$0" node --id $1 --bind 127.0.0.1:550$1 --multicast 239.192.7.1:5500 --insecure --rate 100 >/dev/null 2>&1; }
 node 1 & one=$!
 node 2 &
 node 3 & three=$!
@@ -132,7 +132,7 @@ func TestRestartOfTheFuzzedProcessorIsAFinding(t *testing.T) {
 	kept := filepath.Join(t.TempDir(), "kept")
 	text := inNamespace(t, `
 ip link set lo up multicast on && ip route add 239.0.0.0/8 dev lo || exit
-node() { exec "$0" node --id $1 --bind 127.0.0.1:550$1 --multicast 239.192.7.1:5500 --rate 100 >/dev/null 2>&1; }
+node() { exec "$0" node --id $1 --bind 127.0.0.1:550$1 --multicast 239.192.7.1:5500 --insecure --rate 100 >/dev/null 2>&1; }
 node 1 &
 node 2 & target=$!
 "$0" fuzz --target 127.0.0.1:5502 --time 2m --patience 2m --keep "$1" >"$1.out" & fuzz=$!
@@ -162,12 +162,12 @@ fuzz=$!
 until [ "$(wc -l </proc/net/packet)" -gt 1 ]; do sleep 0.1; done # fuzz must see how the configuration begins
 node 1 & node 2 & node 3 &
 wait $fuzz
-"$0" fuzz --target [::1]:5502 --time 1s --patience 5s
+"$0" fuzz --target [::1]:5502 --time 1s --patience 1h
 for try in 1 2 3 4 5 6 7 8 9 10; do # a configuration that begins meanwhile can be read
 	"$0" fuzz --target [::1]:5502 --time 1s --patience 5s --key "$key" 2>&1 | tee /dev/stderr | grep -q "the capture begins after" && break
 done
 `, key)
-	for _, want := range []string{" changed datagrams were sent\nthe group delivers messages\n", "its datagrams are encrypted: name the key file with --key\n",
+	for _, want := range []string{" changed datagrams were sent\nthe group delivers messages\n", "its datagrams are encrypted: name the key file with --key, or start the processors with --insecure",
 		"the capture begins after this configuration was formed"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in\n%s", want, text)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,7 +9,6 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/debug"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -42,8 +40,7 @@ func TestMain(m *testing.M) {
 	}
 	testenv.RealPackage()
 	// Most parallel tests wait for timeouts, some for 20 s, so twice as many run at a time as with testenv.Run.
-	flag.Set("test.parallel", strconv.Itoa(max(12, runtime.GOMAXPROCS(0))))
-	m.Run()
+	testenv.RunParallel(m, 12)
 }
 
 // program returns a command that runs the program.

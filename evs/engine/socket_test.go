@@ -29,6 +29,7 @@ func TestBatchesWithEvs(t *testing.T) {
 	defer s.Close()
 	other, err := evs.New(evs.Config{
 		ID: 2, Peers: []netip.AddrPort{s.Local()}, Expect: evs.Expected{Count: 2}, StartTogether: true, FailureTimeout: time.Minute,
+		Insecure: true, // The engine does not know the key of the user.
 	})
 	check(err)
 	defer other.Close()

@@ -76,7 +76,7 @@ func (c *cluster) clientOptions(i int) client.Options {
 
 // loneProcessor opens a processor on the loopback interface of the first host.
 func (c *cluster) loneProcessor() (p *evs.Processor, err error) {
-	config := evs.Config{ID: 1, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Logger: slog.New(slog.DiscardHandler)}
+	config := evs.Config{ID: 1, Bind: netip.MustParseAddrPort("127.0.0.1:0"), Insecure: true, Logger: slog.New(slog.DiscardHandler)}
 	entered := c.lab.Hosts[0].Enter(func() { p, err = evs.New(config) })
 	return p, errors.Join(err, entered)
 }

@@ -164,7 +164,7 @@ func measureTake(ctx context.Context, c *Costs, progress func(string, ...any)) e
 // timeAlone returns the CPU time, in ns, of a message that a processor sends to
 // itself, as fast as it can.
 func timeAlone(ctx context.Context, size int) (float64, error) {
-	p, err := evs.New(evs.Config{Cluster: "calibrate", ID: 1})
+	p, err := evs.New(evs.Config{Cluster: "calibrate", ID: 1, Insecure: true})
 	if err != nil {
 		return 0, err
 	}

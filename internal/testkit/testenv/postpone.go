@@ -25,6 +25,7 @@ func Real(t testing.TB) {
 	if postponed.real {
 		postponed.skip(t, "runs in real time, and "+PostponeReal+"=1")
 	}
+	t.Cleanup(useRuntimeDir())
 }
 
 // RealPackage is Real for all tests of a package. Call it in TestMain. It ends the process if they are postponed.
