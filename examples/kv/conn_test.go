@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"io"
 	"net"
 	"net/netip"
@@ -157,12 +158,55 @@ func TestMinority(t *testing.T) {
 	s, address := open(t, 1, 2, 3)
 	s.timeout = time.Millisecond
 	for _, command := range []string{"SET a 1", "GET a"} {
-		if got := replies(t, address, command+"\r\nQUIT\r\n"); !strings.HasPrefix(got, "-CLUSTERDOWN the command had no effect: ") {
+		if got := dial(t, address).do(t, strings.Fields(command)...); !strings.HasPrefix(got, "-CLUSTERDOWN the command had no effect: ") {
 			t.Errorf("%s: %q", command, got)
 		}
 	}
 	if got := replies(t, address, "READONLY\r\nGET a\r\nQUIT\r\n"); got != "+OK\r\n$-1\r\n+OK\r\n" {
 		t.Errorf("a read without the others: %q", got)
+	}
+}
+
+// go-redis repeats a whole pipeline if its first reply begins with CLUSTERDOWN and a space.
+func TestOnlyACommandThatHasComeAloneInvitesARepetition(t *testing.T) {
+	s, address := open(t, 1, 2, 3)
+	s.timeout = time.Millisecond
+	s.down.Store(new("no majority"))
+	for commands, want := range map[string]string{
+		"INCR a\r\n":           "-CLUSTERDOWN ",
+		"PING\r\n":             "-CLUSTERDOWN ",
+		"INCR a\r\nINCR a\r\n": "-CLUSTERDOWN: ",
+		"PING\r\nINCR a\r\n":   "-CLUSTERDOWN: ",
+		"INCR a\r\nIN":         "-CLUSTERDOWN: ",
+		"INCR a" + strings.Repeat(" ", readBytes-8) + "\r\nINCR a\r\n": "-CLUSTERDOWN: ", // the second one is still unread
+	} {
+		c := dial(t, address)
+		c.send(t, []byte(commands))
+		if got, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(got, want) {
+			t.Errorf("%.30q: %q, %v; want %q", commands, got, err, want)
+		}
+	}
+}
+
+func TestRefusalCoversTheWaitingInputAndNoMore(t *testing.T) {
+	s, _ := open(t, 1)
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	testenv.Must(t, err)
+	defer l.Close()
+	c := dial(t, l.Addr().String())
+	accepted, err := l.Accept()
+	testenv.Must(t, err)
+	defer accepted.Close()
+	const count = 3000 // more than one read takes
+	c.send(t, []byte(strings.Repeat("INCR a\r\n", count)+"READONLY\r\nGET a\r\n"))
+	go (&conn{server: s, output: &output{Conn: accepted, unsent: &s.unsent, most: s.memory}, refusal: noEffect + "test"}).serve()
+	want := strings.Repeat("-"+noEffect+"test\r\n", count) + "+OK\r\n$-1\r\n"
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(c, got); err != nil || string(got) != want {
+		t.Fatalf("the replies end in %q, %v", got[len(got)-100:], err)
+	}
+	if got := c.do(t, "INCR", "a"); got != ":1\r\n" {
+		t.Errorf("the next command gets %q", got)
 	}
 }
 

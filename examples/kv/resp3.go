@@ -43,7 +43,7 @@ func (c *conn) hello(args [][]byte) {
 			return
 		}
 	}
-	c.flush() // the commands before it get their replies in the old version; an error comes again
+	c.flush(true) // the commands before it get their replies in the old version; an error comes again
 	c.version = version
 	r := c.appendPairs(nil, 6)
 	for _, word := range []string{"server", "redis", "version", redisVersion, "mode", "standalone", "role", "master"} {

@@ -78,7 +78,7 @@ func TestPingWithoutMajority(t *testing.T) {
 	}
 	s.look()
 	s.look()
-	if got := replies(t, address, "PING\r\nREADONLY\r\nPING\r\nQUIT\r\n"); !strings.HasPrefix(got, "-CLUSTERDOWN ") || !strings.HasSuffix(got, "\r\n+OK\r\n+PONG\r\n+OK\r\n") {
+	if got := replies(t, address, "PING\r\nREADONLY\r\nPING\r\nQUIT\r\n"); !strings.HasPrefix(got, "-"+noEffect) || !strings.HasSuffix(got, "\r\n+OK\r\n+PONG\r\n+OK\r\n") {
 		t.Errorf("without a majority: %q", got)
 	}
 }
