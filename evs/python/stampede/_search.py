@@ -14,7 +14,19 @@ from concurrent.futures import Future
 from dataclasses import dataclass, field
 from itertools import zip_longest
 
-from ._link import CONFLICT, DENIED, FAILED, HELLO_TIMEOUT, UNAVAILABLE, Failure, Link, Place, error_of, silent_for
+from ._link import (
+    CONFLICT,
+    DENIED,
+    FAILED,
+    HELLO_TIMEOUT,
+    UNAVAILABLE,
+    Failure,
+    Link,
+    Place,
+    as_last_resort,
+    error_of,
+    silent_for,
+)
 
 # All times are in seconds.
 _MIN_PAUSE = 0.02  # least time between two turns of the first address
@@ -29,6 +41,7 @@ ATTEMPT_TIMEOUT = 15.0  # how long a silent attempt continues beside later ones
 _REFUSAL_PATIENCE = 10.0  # how long a client that has worked retries refusals, in case an address is a load balancer
 _HELLO_PATIENCE = 0.5  # the same if it has several addresses, and the refusals are error frames
 _SLOW_PATIENCE = 2.0  # the age up to which a search that is refused at some places waits for slow ones
+_LAST_RESORT_DELAY = 1.0  # how long a client searches on before it settles for a replica that cannot send
 _jitter = random.SystemRandom()  # neither shared by forked processes, nor part of a program's seeded sequence
 
 
@@ -120,12 +133,19 @@ class Failures:
         self._service = service
         self._origin = origin
         self._last: dict[Place, tuple[Failure, float]] = {}
+        self._unavailable_at: dict[Place, float] = {}  # time at which a place has first answered UNAVAILABLE
 
     def __str__(self) -> str:
         return "; ".join(describe(self._service, place, failure) for place, (failure, _) in self._last.items())
 
     def note(self, place: Place, failure: Failure, now: float) -> None:
         self._last[place] = failure, now
+        if failure.code == UNAVAILABLE:
+            self._unavailable_at.setdefault(place, now)
+
+    def is_last_resort(self, place: Place, now: float) -> bool:
+        """Reports whether the client has searched in vain for a better replica than the one at a place."""
+        return now >= self._unavailable_at.get(place, math.inf) + _LAST_RESORT_DELAY
 
     def note_silence(self, place: Place, failure: Failure, now: float) -> None:
         """Keeps a recent answer, because the refusals of a slow replica all arrive when its next attempt has begun."""
@@ -136,6 +156,7 @@ class Failures:
     def keep_only(self, address: int, hosts: list[str]) -> None:
         """Forgets the IP addresses that a name no longer has."""
         self._last = {p: last for p, last in self._last.items() if p.address != address or p.host in hosts}
+        self._unavailable_at = {p: at for p, at in self._unavailable_at.items() if p in self._last}
 
     def has_unavailable_beside(self, place: Place) -> bool:
         return any(p != place and failure.code == UNAVAILABLE for p, (failure, _) in self._last.items())
@@ -178,7 +199,6 @@ class _Attempt:
     work: Link | Future[list[str]]  # a connection up to its welcome, or a lookup
     began: float
     overdue: bool = False  # whether the peer has been silent for Service.silence
-    has_next: bool = False  # whether it belongs to the first round, and a further place follows there
 
 
 @dataclass
@@ -207,7 +227,6 @@ class Search:
         self._attempts: list[_Attempt] = []  # oldest first
         self._turns = [_Turn() for _ in service.addresses]
         self._begun = 0  # number of turns that the present round has begun
-        self._repeats = False  # whether the first round is over
         first = origin.place.address + origin.failed if origin.place else 0
         self._order = [(first + n) % len(self._turns) for n in range(len(self._turns))]
         if not origin.failed:
@@ -267,13 +286,6 @@ class Search:
     def _check_link(self, attempt: _Attempt, link: Link, now: float) -> bool:
         """Handles what has arrived, and reports whether that includes the welcome."""
         next(link.frames(now), None)
-        if link.notice:
-            self.failures.note(link.place, Failure(UNAVAILABLE, link.notice, in_frame=True), now)
-            link.notice = ""
-            # The replica cannot send. Its silence was too short to make a patient search try the others.
-            if attempt.has_next:
-                self._remove(attempt)
-                return False
         if link.failure:
             self.failures.note(link.place, link.failure, now)
             self._remove(attempt)
@@ -306,7 +318,6 @@ class Search:
                 doublings = min((self._round_at - self._began) / _PAUSE_DOUBLING, 32)
                 self._round_at = now + min(_MIN_PAUSE * (2**doublings - 1), _MAX_PAUSE) * _jitter.uniform(0.5, 1)
                 self._begun = 0
-                self._repeats = True
             last = self._order[self._begun - 1]
             if self._begun and self._is_awaited(last) and not self._turns[last].overdue:
                 return
@@ -369,10 +380,10 @@ class Search:
         except OSError as error:
             self.failures.note(place, Failure(FAILED, str(error)), now)
             return
-        is_last = not self._turns[place.address].hosts and place.address == self._order[-1]
-        attempt = _Attempt(place, link, now, has_next=not self._repeats and not is_last)
+        attempt = _Attempt(place, link, now)
         self._attempts.append(attempt)
-        link.open(*self._service.addresses[place.address], self._service.tls, self._hello)
+        hello = as_last_resort(self._hello) if self.failures.is_last_resort(place, now) else self._hello
+        link.open(*self._service.addresses[place.address], self._service.tls, hello)
         self._check_link(attempt, link, now)
 
     def _make_room(self) -> None:

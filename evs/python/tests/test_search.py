@@ -17,10 +17,12 @@ def error(code):
     return struct.pack("<IBB", 7, 9, code) + b"cause"
 
 
+HELLO = struct.pack("<IB4sHB45x", 53, 1, b"STPR", 1, 1)
 WELCOME = struct.pack("<IB44x", 45, 4)
 # What a replica does: the seconds that it takes, and then its bytes, or why the connection ends.
 GOOD, SLOW, FROZEN, DOWN = (0, WELCOME), (3, WELCOME), (math.inf, b""), (0, "connection refused")
 BUSY, INVALID, DENIED, ALERT = (0, error(1)), (0, error(2)), (0, error(3)), (0, "cause: SSLV3_ALERT_BAD_CERTIFICATE")
+HELD = (0, None)  # It welcomes only a client that has found no better replica.
 
 
 class World:
@@ -29,12 +31,14 @@ class World:
     def __init__(self, addresses, replica, names=None, origin=None, start=0.0, **options):
         self.now, self.events, self.dials, self.most_attempts, self.outcome = start, [], [], 0, None
         service = Service([f"{address}:1" for address in addresses], **options)
-        search = _search.Search(service, origin or _search.Origin(), b"", start)
+        search = _search.Search(service, origin or _search.Origin(), HELLO, start)
 
-        def open_link(link, name, *_):
+        def open_link(link, name, _port, _tls, hello):
             self.dials.append((self.now, name))
             link.connected = True
             delay, answer = replica(link.place.host, self.now)
+            if answer is None:
+                answer = WELCOME if hello == HELLO[:-4] + struct.pack("<I", 1) else error(1)
             field, value = ("ended", answer) if isinstance(answer, str) else ("incoming", bytearray(answer))
             self.events.append((self.now + delay, lambda: setattr(link, field, value)))
 
@@ -94,18 +98,20 @@ class Searching(unittest.TestCase):
         self.assertEqual(world.most_attempts, 6)
         self.check(fixed(*[FROZEN] * 8, GOOD), "127.0.0.9", 2.4)
 
-    def test_a_heartbeat_gives_the_reason_for_a_late_welcome(self):
-        held = (0.75, struct.pack("<IB12x", 17, 5) + b"held")
-        self.assertEqual(fixed(held).trouble, "127.0.0.1:1: held")
-        self.check(fixed(held, held, GOOD), "127.0.0.3", 0.6)
+    def test_a_client_stays_at_a_held_replica_only_after_it_has_searched_for_a_second(self):
+        self.check(fixed(HELD, HELD, GOOD), "127.0.0.3", 0)
+        self.check(fixed(HELD, FROZEN, GOOD, silence=9), "127.0.0.3", 9)
+        self.check(fixed(HELD), "127.0.0.1", 1)
+        self.check(fixed(DOWN, HELD), "127.0.0.2", 1)
+        self.check(World(["name"], lambda *_: HELD, {"name": (0, hosts(1))}), "127.0.0.1", 1)
 
-    def test_a_patient_client_stays_at_a_held_replica_only_after_it_has_tried_the_others(self):
-        held = (0.75, struct.pack("<IB12x", 17, 5) + b"held" + WELCOME)
-        self.check(fixed(held, GOOD, silence=2), "127.0.0.2", 0.75)
-        self.check(World(["name"], lambda *_: held, {"name": (0, hosts(2))}, silence=2), "127.0.0.2", 1.5)
-        self.check(fixed(held, silence=2), "127.0.0.1", 0.75)
-        self.check(fixed(DOWN, held, silence=2), "127.0.0.2", 0.75)
-        self.check(fixed(held, DOWN, silence=2), "127.0.0.1", 1.5)
+    def test_a_client_behind_a_load_balancer_passes_a_held_replica(self):
+        replicas = iter([HELD] * 10 + [GOOD])
+        self.assertEqual(len(World(hosts(1), lambda *_: next(replicas)).dials), 11)
+
+    def test_a_follower_keeps_its_checksum(self):
+        hello = HELLO[:11] + b"\3" + HELLO[12:]
+        self.assertEqual(_link.as_last_resort(hello), hello)
 
     def test_a_slow_lookup_falls_back_to_the_last_addresses(self):
         origin = _search.Origin()
@@ -155,7 +161,7 @@ class Searching(unittest.TestCase):
         self.check(fixed(DENIED, DOWN, DENIED, origin=worked()), stampede.DeniedError, 0.5)
         self.check(fixed(ALERT, DOWN, origin=worked()), stampede.DeniedError, 10.4, 0.4)
         self.check(fixed(INVALID, origin=worked()), stampede.Error, 10.4, 0.4)
-        for replicas in (DENIED, DOWN, DOWN), (INVALID, DOWN), (DENIED, BUSY, DENIED), ((5, error(2)),):
+        for replicas in (DENIED, DOWN, DOWN), (INVALID, DOWN), (DENIED, BUSY, DENIED):
             self.assertIsNone(fixed(*replicas, origin=worked()).outcome, replicas)
 
     def test_one_refusal_leaves_some_time_to_a_slow_replica(self):

@@ -17,6 +17,10 @@ const (
 	// helloPatience replaces it if the client has several addresses, and TLS is not the cause. Programs rely on
 	// learning promptly that their access is revoked, and this still allows for a dozen rounds.
 	helloPatience = 500 * time.Millisecond
+	// lastResortDelay is how long a client searches on after a place was unavailable, before it settles for a replica there
+	// that cannot send. One round is not enough: a load balancer may choose the same replica again, and a better one may be
+	// slow to answer. This allows for about 30 quick rounds.
+	lastResortDelay = time.Second
 )
 
 // tlsRefusal marks a *port.Error that comes from the TLS handshake, and not from an error frame.
@@ -29,6 +33,8 @@ type failure struct {
 	place
 	err error
 	at  time.Time
+
+	unavailableAt time.Time // time at which the place has first answered port.Unavailable; zero if it has not
 }
 
 // failures holds why a search has found no replica so far, and decides when to give up.
@@ -43,11 +49,21 @@ func (f *failures) index(p place) int {
 }
 
 func (f *failures) note(p place, err error, now time.Time) {
-	if i := f.index(p); i >= 0 {
-		f.list[i] = failure{p, err, now}
-	} else {
-		f.list = append(f.list, failure{p, err, now})
+	if f.index(p) < 0 {
+		f.list = append(f.list, failure{place: p})
 	}
+	x := &f.list[f.index(p)]
+	x.err = err
+	x.at = now
+	if x.unavailableAt.IsZero() && codeOf(err) == port.Unavailable {
+		x.unavailableAt = now
+	}
+}
+
+// isLastResort reports whether the client has searched in vain for a better replica than the one at a place.
+func (f *failures) isLastResort(p place, now time.Time) bool {
+	i := f.index(p)
+	return i >= 0 && !f.list[i].unavailableAt.IsZero() && now.Sub(f.list[i].unavailableAt) >= lastResortDelay
 }
 
 // noteSilence is note for an overdue attempt. It keeps a recent answer, because the refusals of a slow replica all

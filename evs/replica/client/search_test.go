@@ -88,6 +88,9 @@ func (s *script) dial(_ context.Context, _, endpoint string) (net.Conn, error) {
 	s.maxOpen = max(s.maxOpen, s.open)
 	near, far := net.Pipe()
 	go func() {
+		if behaviour == "held" && !isLastResort(far) {
+			answer = (&port.Error{Code: port.Unavailable}).Append(nil)
+		}
 		defer time.AfterFunc(delay, func() { far.Write(answer) }).Stop()
 		io.Copy(io.Discard, far)
 		s.mu.Lock()
@@ -95,6 +98,16 @@ func (s *script) dial(_ context.Context, _, endpoint string) (net.Conn, error) {
 		s.open--
 	}()
 	return near, nil
+}
+
+// isLastResort reads a hello, and reports whether its client has found no better replica.
+func isLastResort(c net.Conn) bool {
+	f, err := (&port.Reader{In: c}).Read(port.MaxHello)
+	if err != nil {
+		return false
+	}
+	h, _ := f.Hello()
+	return h.IsLastResort()
 }
 
 func newScript(names string, o Options) (*script, *dialer) {
@@ -114,7 +127,7 @@ func searchFor(d *dialer) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	began := time.Now()
-	_, err := d.connect(ctx, port.Hello{})
+	_, err := d.connect(ctx, port.Hello{Purpose: port.Commands})
 	return time.Since(began).Round(ms), err
 }
 
@@ -137,6 +150,13 @@ func TestSearchEndsInTime(t *testing.T) {
 		{names: "noname good", after: 300 * ms},
 		{names: "slowname", after: 5000 * ms},
 		{names: "noname", after: time.Minute, err: never, text: "noname:1: the lookup"},
+		{names: "held held good"},
+		{names: "held", after: 1000 * ms, slack: 60 * ms},
+		{names: "held_down", after: 1000 * ms, slack: 120 * ms},
+		{names: "held_held_held_held_good", after: 80 * ms},
+		{names: "held distant", after: 1000 * ms},
+		{names: "frozen held", after: 1300 * ms, slack: 400 * ms},
+		{names: "held frozen good", timeout: 9000 * ms, after: 9000 * ms},
 		{names: "frozen_good", after: 300 * ms},
 		{names: "badcert_badcert_good", worked: true, after: 40 * ms},
 		{names: "distant badcert", after: 1000 * ms},

@@ -88,14 +88,6 @@ func AppendHeartbeat(b []byte, number uint64, sum uint32) []byte {
 	return le.AppendUint32(le.AppendUint64(appendHead(b, TypeHeartbeat, 0), number), sum)
 }
 
-// AppendNotice appends a heartbeat whose text says why the welcome is late. Clients up to 0.17.0 ignore the text.
-func AppendNotice(b []byte, text string) []byte {
-	text = text[:min(len(text), MaxHello-1-fixedBytes[TypeHeartbeat])]
-	b = appendHead(b, TypeHeartbeat, len(text))
-	b = append(b, make([]byte, fixedBytes[TypeHeartbeat])...)
-	return append(b, text...)
-}
-
 // AppendEvent appends an event.
 func AppendEvent(b []byte, number uint64, sum uint32, topic uint64, event []byte) []byte {
 	b = le.AppendUint32(le.AppendUint64(appendHead(b, TypeEvent, len(event)), number), sum)
@@ -143,9 +135,23 @@ type Hello struct {
 	History uint64 // ID of the service's log history, which a restore from backup or an override changes; 0 matches any history
 	Session Session
 	Number  uint64   // number of the last result (purpose Commands) or event (Follow) that the client has; the replica resumes after it
-	Sum     uint32   // checksum of all output events up to the one at which a following client resumes; 0 = not checked
+	Sum     uint32   // checksum of all output events up to the one at which a following client resumes; 0 = not checked. Other purposes have flags here
 	Topics  []uint64 // topics whose events a following client wants; empty = all topics that the client may see
 }
+
+// lastResort is a flag in Hello.Sum. That field was free, and replicas refuse a hello with additional bytes.
+const lastResort = 1
+
+// MarkLastResort lets h say that the client has found no better replica. It leaves a follower's hello as it is, because
+// that needs Sum, and a replica that cannot send serves followers anyway.
+func (h *Hello) MarkLastResort() {
+	if h.Purpose != Follow {
+		h.Sum |= lastResort
+	}
+}
+
+// IsLastResort reports whether the client has found no better replica.
+func (h *Hello) IsLastResort() bool { return h.Purpose != Follow && h.Sum&lastResort != 0 }
 
 const magic = "STPR"
 

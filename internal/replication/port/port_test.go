@@ -171,3 +171,19 @@ func FuzzBatch(f *testing.F) {
 		}
 	})
 }
+
+func TestLastResortIsBitZeroOfTheSumExceptForFollowers(t *testing.T) {
+	for purpose := Commands; purpose <= Queries; purpose++ {
+		h := Hello{Purpose: purpose}
+		if h.IsLastResort() {
+			t.Errorf("purpose %d: a plain hello is a last resort", purpose)
+		}
+		h.MarkLastResort()
+		if want := purpose != Follow; h.IsLastResort() != want || (h.Append(nil)[53] == 1) != want {
+			t.Errorf("purpose %d: the marked hello is %x", purpose, h.Append(nil))
+		}
+	}
+	if h := (Hello{Purpose: Follow, Sum: 1}); h.IsLastResort() {
+		t.Error("a follower's checksum counts as a flag")
+	}
+}
