@@ -185,7 +185,9 @@ func (w *world) pop() {
 		}
 		w.short = len(d.Bytes) < w.c.DatagramBytes && w.p.Backlog() > 0
 		w.out = append(w.out, popped{d, w.r.take(&d)})
-		w.unpack(w.out[len(w.out)-1].sent)
+		d.Bytes = bytes.Clone(d.Bytes) // An Unpacker needs another header.
+		d.PutHeader()
+		w.unpack(flatten(&d))
 	}
 }
 

@@ -24,7 +24,6 @@ var ErrMalformed = errors.New("batch: malformed datagram")
 // their numbers show. A message in fragments is dropped unless they all arrive in order.
 //
 // A sender may restart: a checksum in each header keeps its new fragments from being joined to old ones.
-// Senders of releases up to 0.2.0 write none, so that their restart is noticed only by a fragment that arrives twice with different bytes.
 type Unpacker struct {
 	// MaxMessage limits the size of a message that must be joined or decompressed, and
 	// so the memory of the Unpacker. If it is zero, DefaultMaxUnpacked is used.
@@ -38,7 +37,6 @@ type Unpacker struct {
 	joining bool          // whether a fragmented message is being reassembled: it is neither complete nor dropped
 	joined  []byte        // bytes of the message being reassembled that have arrived so far
 	crc     uint32        // CRC-32C of the bytes reassembled so far
-	summed  bool          // whether the datagrams of the message being reassembled carry checksums of its earlier fragments
 	decoded []byte
 	decoder wire.Decoder
 }
@@ -101,14 +99,17 @@ func (u *Unpacker) join(fr *wire.Frame, prefixSum uint32, deliver func(wire.Mess
 	if len(fr.Body) == 0 || uint64(fr.Offset)+uint64(len(fr.Body)) > uint64(fr.Total) {
 		return fmt.Errorf("%w: a fragment lies outside message %d", ErrMalformed, fr.Number)
 	}
+	if fr.Offset > 0 && prefixSum == 0 {
+		u.drop()
+		return fmt.Errorf("%w: a fragment of message %d has no checksum: if its sender runs 0.2.0 or older, build it with 0.18.0 or later", ErrMalformed, fr.Number)
+	}
 	f := wire.Fragment{
 		Guarantee: fr.Guarantee, Inline: fr.Inline, Batch: fr.Batch, Codec: fr.Codec,
 		Set: fr.Set, Origin: fr.Origin, Number: fr.Number, Total: fr.Total,
 	}
-	summed := prefixSum != 0
-	if f != u.current || summed != u.summed || !u.joining && fr.Offset == 0 {
+	if f != u.current || !u.joining && fr.Offset == 0 {
 		u.drop()
-		u.current, u.summed, u.joining, u.joined, u.crc = f, summed, true, u.joined[:0], 0
+		u.current, u.joining, u.joined, u.crc = f, true, u.joined[:0], 0
 		if err := u.checkSize(fr, int64(fr.Total)); err != nil {
 			u.drop()
 			return err
@@ -130,7 +131,7 @@ func (u *Unpacker) join(fr *wire.Frame, prefixSum uint32, deliver func(wire.Mess
 		if u.joining = fr.Offset == 0 || prefixSum == checkValue(u.crc); !u.joining {
 			return nil
 		}
-	case fr.Offset > 0 && summed && prefixSum != checkValue(u.crc):
+	case fr.Offset > 0 && prefixSum != checkValue(u.crc):
 		u.drop()
 		return nil
 	}

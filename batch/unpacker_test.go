@@ -143,20 +143,17 @@ func TestUnpackerAfterRestart(t *testing.T) {
 	}
 }
 
-// TestUnpackerWithoutChecksums: a sender of version 0.2.0 loses the end of a message, restarts, and sends another one of the same size.
-func TestUnpackerWithoutChecksums(t *testing.T) {
-	c, sizes := PackerConfig{DatagramBytes: 1000}, []int{5000}
-	old := packedMessages(t, c, make([]byte, sizes[0]))
-	arrivals := append(old[:len(old)-1], packed(t, c, sizes...)...)
-	for _, d := range arrivals {
+func TestUnpackerRefusesFragmentsWithoutChecksums(t *testing.T) {
+	var u Unpacker
+	for i, d := range packed(t, PackerConfig{DatagramBytes: 1000}, 5000) {
 		var h wire.Header
 		wire.ReadHeader(d, &h)
 		h.Stable = 0
 		wire.PutHeader(d, &h)
-	}
-	var u Unpacker
-	if got, err := unpack(t, &u, sizes, arrivals...); len(got) != 1 || err != nil || u.Incomplete != 1 {
-		t.Errorf("messages %v, %d incomplete, %v", got, u.Incomplete, err)
+		err := u.Unpack(d, func(wire.Message) { t.Error("the message is delivered") })
+		if i > 0 && (!errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "0.18.0")) { // the first continues nothing
+			t.Errorf("datagram %d: %v", i, err)
+		}
 	}
 }
 
