@@ -6,17 +6,20 @@ import (
 	"stampede/batch"
 )
 
-// DrainTime is for how long, in ns, a pass goes on receiving while NeedsDrain is true. A limit in datagrams would make a
-// slow host seem silent.
-const DrainTime = 500_000
+// drainTime is for how long, in ns, a pass may go on receiving. A limit in datagrams would make a slow host seem silent.
+const drainTime = 500_000
 
-// NeedsDrain reports whether a pass should receive again before its step, because its last receive was full of single
-// datagrams. The step would acknowledge only a small part of what waits, and the sender's next step would add more.
-// A receive with trains has enough datagrams.
+// ReceivesAgain reports whether a pass should receive again before its step. arrivals are those of its last receive.
 //
-// A driver ends the drain early if Queue.HasNews, because a light sender would wait for it with each message.
-func NeedsDrain(arrivals []batch.Received) bool {
-	return len(arrivals) == ArrivalsPerPass && !slices.ContainsFunc(arrivals, isTrain)
+// It should if that receive was full of single datagrams. The step would acknowledge only a small part of what waits, and
+// the sender's next step would add more. A receive with trains has enough datagrams. The drain ends after drainTime, or as
+// soon as the send queue has news, because a light sender would wait for it with each message.
+//
+// hasNews is Queue.HasNews, and elapsed returns the ns since the pass began. They are called only after a full receive,
+// so they may take a lock or read a clock.
+func ReceivesAgain(arrivals []batch.Received, hasNews func() bool, elapsed func() int64) bool {
+	isFull := len(arrivals) == ArrivalsPerPass && !slices.ContainsFunc(arrivals, isTrain)
+	return isFull && !hasNews() && elapsed() < drainTime
 }
 
 func isTrain(a batch.Received) bool { return a.SegmentBytes != 0 }

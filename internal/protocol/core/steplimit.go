@@ -1,7 +1,5 @@
 package core
 
-import "cmp"
-
 // StepLimit limits the datagrams that one step takes of a flood. While a step sends, nothing is stamped or acknowledged,
 // and without GSO a whole share of the window takes milliseconds.
 //
@@ -15,9 +13,6 @@ import "cmp"
 // A step is long if it takes at least minPerStep datagrams. There is no limit before the first long step, nor outside Begin
 // and End. So a driver that cannot tell when its next pass will come simply does not call them.
 type StepLimit struct {
-	// Least replaces minPerStep, unless it is 0. The simulator sets it for windows that hold fewer datagrams than that.
-	Least int64
-
 	perStep int64 // most datagrams that a step may take of a flood; 0 = no limit
 	taken   int64 // datagrams that were taken since Begin
 	active  bool  // whether a step is between Begin and End
@@ -59,15 +54,13 @@ func (l *StepLimit) End() (again bool) {
 func (l *StepLimit) HasLeftSome() bool { return l.reached }
 
 // IsLong reports whether the last step was long. Only then does NotePass use its times.
-func (l *StepLimit) IsLong() bool { return l.taken >= l.least() }
-
-func (l *StepLimit) least() int64 { return cmp.Or(l.Least, minPerStep) }
+func (l *StepLimit) IsLong() bool { return l.taken >= minPerStep }
 
 // NotePass sets the limit from the times of the pass that the last step was part of.
 func (l *StepLimit) NotePass(t PassTimes) {
 	if l.IsLong() {
 		allowed := max(stepTime, t.Receive, restFactor*t.Rest)
-		l.perStep = max(l.taken*allowed/max(t.Step, 1), l.least())
+		l.perStep = max(l.taken*allowed/max(t.Step, 1), minPerStep)
 	}
 }
 

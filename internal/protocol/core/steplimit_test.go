@@ -15,7 +15,6 @@ func TestStepLimitFollowsTheTimesOfPasses(t *testing.T) {
 	slow := pass{taken: 300, times: PassTimes{Step: 1200 * us}} // 4 µs for a datagram
 	for _, c := range []struct {
 		name   string
-		least  int64
 		passes []pass
 		want   int
 	}{
@@ -31,10 +30,9 @@ func TestStepLimitFollowsTheTimesOfPasses(t *testing.T) {
 		{name: "slow receiving", passes: []pass{{taken: 300, times: PassTimes{Receive: 1000 * us, Step: 1200 * us}}}, want: 250},
 		{name: "quick delivery", passes: []pass{{taken: 300, times: PassTimes{Step: 1200 * us, Rest: 130 * us}}}, want: 100},
 		{name: "costly delivery", passes: []pass{{taken: 300, times: PassTimes{Step: 1200 * us, Rest: 2000 * us}}}, want: 1500},
-		{name: "a smaller minimum", least: 2, passes: []pass{{taken: 3, times: PassTimes{Step: 9000 * us}}}, want: 2},
 		{name: "a day's pause", passes: []pass{{taken: 300, times: PassTimes{Receive: 86_400e9, Step: 1200 * us}}}, want: unlimited},
 	} {
-		l := StepLimit{Least: c.least}
+		var l StepLimit
 		for _, p := range c.passes {
 			l.Begin()
 			l.noteTaken(p.taken, false)
@@ -118,12 +116,33 @@ func TestAFloodEndsWhenTheQueueIsEmpty(t *testing.T) {
 }
 
 func TestOnlyAFullReceiveOfSingleDatagramsIsRepeated(t *testing.T) {
-	arrivals := make([]batch.Received, ArrivalsPerPass)
-	if !NeedsDrain(arrivals) || NeedsDrain(arrivals[1:]) {
-		t.Error("the number of arrivals does not decide")
-	}
-	arrivals[7].SegmentBytes = 1472
-	if NeedsDrain(arrivals) {
-		t.Error("a receive with a train is repeated")
+	full := make([]batch.Received, ArrivalsPerPass)
+	withTrain := make([]batch.Received, ArrivalsPerPass)
+	withTrain[7].SegmentBytes = 1472
+	for _, c := range []struct {
+		name       string
+		arrivals   []batch.Received
+		news       bool
+		elapsed    int64
+		want, asks bool
+	}{
+		{name: "a full receive", arrivals: full, elapsed: drainTime - 1, want: true, asks: true},
+		{name: "a long drain", arrivals: full, elapsed: drainTime, asks: true},
+		{name: "a waiting message", arrivals: full, news: true, asks: true},
+		{name: "one arrival fewer", arrivals: full[1:]},
+		{name: "a train", arrivals: withTrain},
+	} {
+		asked := false
+		hasNews := func() bool {
+			asked = true
+			return c.news
+		}
+		elapsed := func() int64 {
+			asked = true
+			return c.elapsed
+		}
+		if got := ReceivesAgain(c.arrivals, hasNews, elapsed); got != c.want || asked != c.asks {
+			t.Errorf("%s: receives again: %v, has asked its driver: %v", c.name, got, asked)
+		}
 	}
 }
