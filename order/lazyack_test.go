@@ -64,7 +64,7 @@ func TestLongMessageInSteadyLoadIsStableSoon(t *testing.T) {
 			w.sendSteadily(1, 13, 3e6)
 			w.nodes[1].send(wire.Agreed, payload(1000, w.rng.Uint64()))
 			w.run(4.5e6, nil)
-			if !w.nodes[1].s.MessagesStable() {
+			if sn := &w.nodes[1].s.sender; sn.stableMark.data != sn.data {
 				t.Fatalf("%d members: not stable after twice Timers.Ack", members)
 			}
 		}

@@ -35,7 +35,7 @@ func TestRequests(t *testing.T) {
 	for tries, c := range []struct {
 		at    int64 // in µs
 		asked wire.ProcessorID
-	}{{200, 40}, {2200, 40}, {6200, 20}, {14200, 30}, {30200, 40}} {
+	}{{200, 40}, {2200, 40}, {6200, 20}, {14200, 30}, {22200, 40}} {
 		if r.next != c.at*1000 {
 			t.Errorf("try %d: due after %d ns, want %d µs", tries, r.next, c.at)
 		}

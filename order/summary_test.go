@@ -28,7 +28,7 @@ func randomAnswer(rng *rand.Rand, members []wire.Member) *wire.Answer {
 // holders returns all members that a union would ask for a datagram.
 func holders(u *Union, member int, seq uint64) (who []int) {
 	for try := range len(u.ids) {
-		if h := u.Holder(member, seq, try); h >= 0 && !slices.Contains(who, h) {
+		if h := u.holder(member, seq, try); h >= 0 && !slices.Contains(who, h) {
 			who = append(who, h)
 		}
 	}
@@ -54,7 +54,7 @@ func TestSummaryHasTheSameUnion(t *testing.T) {
 		want, _ := NewUnion(members, from, answers)
 		result, _ := Summarize(list)
 		got, ok := newUnion(members, &result)
-		if !ok || got.StableLine != want.StableLine || got.KnownStable != want.KnownStable || !slices.Equal(got.Obliged, want.Obliged) {
+		if !ok || got.stableLine != want.stableLine || got.knownStable != want.knownStable || !slices.Equal(got.obliged, want.obliged) {
 			t.Fatalf("%+v, want %+v", got, want)
 		}
 		for _, a := range answers {
@@ -72,7 +72,7 @@ func TestSummaryHasTheSameUnion(t *testing.T) {
 					}
 				}
 				some := holders(got, j, seq)
-				if got.Has(j, seq) != (all != nil) || len(some) < min(len(all), 2) || len(holders(want, j, seq)) != len(all) ||
+				if got.has(j, seq) != (all != nil) || len(some) < min(len(all), 2) || len(holders(want, j, seq)) != len(all) ||
 					slices.ContainsFunc(some, func(h int) bool { return !slices.Contains(all, h) }) {
 					t.Fatalf("stream %d, datagram %d: holders %v of %v", j, seq, some, all)
 				}

@@ -12,19 +12,19 @@ import (
 // Union is what some members of a configuration hold of it together. All of them
 // compute it from the same answers, so it is the same at all of them.
 type Union struct {
-	// StableLine is the position up to which SAFE messages may be delivered in
+	// stableLine is the position up to which SAFE messages may be delivered in
 	// the regular configuration: the highest stable position that any of the
 	// members has reported. There is no limit if all members of the
 	// configuration go on, because then every member holds the whole union.
-	StableLine uint64
-	// KnownStable is the position up to which every member holds all datagrams
+	stableLine uint64
+	// knownStable is the position up to which every member holds all datagrams
 	// already. It is less than the highest stable position only if a false
 	// datagram has made members believe that others hold more than they do.
-	KnownStable uint64
-	// Obliged tells, by member, whose messages are delivered even if their
+	knownStable uint64
+	// obliged tells, by member, whose messages are delivered even if their
 	// position in the order is lost: those of the members that go on, and of
 	// those to whom one of them has promised it in an earlier attempt.
-	Obliged []bool
+	obliged []bool
 
 	ids     []wire.ProcessorID
 	streams [][]span     // for each sender, the ranges of sequence numbers that some remaining member holds; ascending and disjoint
@@ -70,7 +70,7 @@ func (s *Session) UnionOf(result, own *wire.Summary) (_ *Union, ok bool) {
 		}
 	}
 	lacksRun := func(r wire.Run) bool { return !contains(u.streams[r.Stream], r.First, r.End()) }
-	lacksObligation := func(id wire.ProcessorID) bool { i := s.index(id); return i >= 0 && !u.Obliged[i] }
+	lacksObligation := func(id wire.ProcessorID) bool { i := s.index(id); return i >= 0 && !u.obliged[i] }
 	if slices.ContainsFunc(own.Runs, lacksRun) || slices.ContainsFunc(own.Obligations, lacksObligation) {
 		return nil, false
 	}
@@ -82,8 +82,8 @@ func (s *Session) UnionOf(result, own *wire.Summary) (_ *Union, ok bool) {
 func newUnion(members []wire.Member, s *wire.Summary) (_ *Union, ok bool) {
 	n := len(members)
 	u := &Union{
-		StableLine: s.Stable, KnownStable: min(s.Stable, s.Position),
-		Obliged: make([]bool, n), streams: make([][]span, n), runs: make([][]wire.Run, n),
+		stableLine: s.Stable, knownStable: min(s.Stable, s.Position),
+		obliged: make([]bool, n), streams: make([][]span, n), runs: make([][]wire.Run, n),
 	}
 	for _, m := range members {
 		u.ids = append(u.ids, m.ID)
@@ -93,24 +93,24 @@ func newUnion(members []wire.Member, s *wire.Summary) (_ *Union, ok bool) {
 		if !known {
 			return nil, false
 		}
-		u.Obliged[i] = true
+		u.obliged[i] = true
 	}
 	for _, r := range s.Runs {
-		if i, known := slices.BinarySearch(u.ids, r.Holder); !known || !u.Obliged[i] {
+		if i, known := slices.BinarySearch(u.ids, r.Holder); !known || !u.obliged[i] {
 			return nil, false
 		}
 		u.runs[r.Stream] = append(u.runs[r.Stream], r)
 	}
 	for _, id := range s.Obligations {
 		if j, known := slices.BinarySearch(u.ids, id); known {
-			u.Obliged[j] = true
+			u.obliged[j] = true
 		}
 	}
 	for j := range u.runs {
 		u.streams[j] = merge(u.runs[j])
 	}
 	if len(s.Members) == len(members) {
-		u.StableLine = math.MaxUint64
+		u.stableLine = math.MaxUint64
 	}
 	return u, true
 }
@@ -135,13 +135,13 @@ func contains(spans []span, first, end uint64) bool {
 	return i < len(spans) && spans[i].first <= first && end <= spans[i].end
 }
 
-// Has reports whether a datagram of a member's stream is in the union.
-func (u *Union) Has(member int, seq uint64) bool { return contains(u.streams[member], seq, seq+1) }
+// has reports whether a datagram of a member's stream is in the union.
+func (u *Union) has(member int, seq uint64) bool { return contains(u.streams[member], seq, seq+1) }
 
-// Holder returns the member to ask for a datagram. The members that are known to hold it take
+// holder returns the member to ask for a datagram. The members that are known to hold it take
 // turns: the one with the lowest id is asked first, and the next one after each
-// failed try. Holder returns -1 if no member holds the datagram.
-func (u *Union) Holder(member int, seq uint64, tries int) int {
+// failed try. holder returns -1 if no member holds the datagram.
+func (u *Union) holder(member int, seq uint64, tries int) int {
 	var who []wire.ProcessorID
 	for _, r := range u.runs[member] {
 		if r.First > seq {

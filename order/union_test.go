@@ -21,15 +21,15 @@ func exampleUnion() (u *Union, ok bool) {
 // TestUnion computes which datagrams two members hold together, and which of them holds each.
 func TestUnion(t *testing.T) {
 	u, ok := exampleUnion()
-	if !ok || u.StableLine != 8 || u.KnownStable != 8 || !u.Obliged[0] || !u.Obliged[1] || u.Obliged[2] {
+	if !ok || u.stableLine != 8 || u.knownStable != 8 || !u.obliged[0] || !u.obliged[1] || u.obliged[2] {
 		t.Fatalf("%v %+v", ok, u)
 	}
 	for seq, holders := range [][2]int{1: {0, 1}, 2: {0, 1}, 3: {0, 0}, 4: {1, 1}, 5: {0, 0}, 6: {-1, -1}} {
 		if seq == 0 {
 			continue
 		}
-		got := [2]int{u.Holder(2, uint64(seq), 0), u.Holder(2, uint64(seq), 1)}
-		if got != holders || u.Has(2, uint64(seq)) != (holders[0] >= 0) {
+		got := [2]int{u.holder(2, uint64(seq), 0), u.holder(2, uint64(seq), 1)}
+		if got != holders || u.has(2, uint64(seq)) != (holders[0] >= 0) {
 			t.Errorf("datagram %d: asks %v, want %v", seq, got, holders)
 		}
 	}

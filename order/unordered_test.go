@@ -65,7 +65,7 @@ func (r *receiver) stabilize() {
 // end begins the last deliveries, with both members going on together.
 func (r *receiver) end() *ending {
 	r.phase = endingRegular
-	union := &Union{Obliged: []bool{true, true}}
+	union := &Union{obliged: []bool{true, true}}
 	return &ending{progress: r.progress, streams: r.streams, positions: &r.positions, walk: r.walk, delivery: r.dv, union: union}
 }
 
