@@ -23,7 +23,7 @@ const (
 	lateDelay = time.Second
 )
 
-// cutCluster is three daemons in place of Corosync, on a network from which a test can cut one of them.
+// cutCluster is some daemons in place of Corosync, on a network from which a test can cut one of them.
 type cutCluster struct {
 	hosts []*cutHost
 	cut   atomic.Int32 // ID of the host that is cut off; 0 = none
@@ -38,7 +38,16 @@ type cutHost struct {
 	wait    func() error
 }
 
+// newCutCluster returns three hosts whose quorum the test decides.
 func newCutCluster(t *testing.T) *cutCluster {
+	return startCutCluster(t, 3, func(h *cutHost) Options {
+		h.quorum = new(undecided)
+		h.quorum.decided.Store(true)
+		return Options{Corosync: &corosync.Options{Quorum: h.quorum}}
+	})
+}
+
+func startCutCluster(t *testing.T, hosts byte, options func(*cutHost) Options) *cutCluster {
 	c := new(cutCluster)
 	network := new(hub.Hub)
 	network.Carry = func(from, to netip.AddrPort, datagram []byte) {
@@ -52,15 +61,15 @@ func newCutCluster(t *testing.T) *cutCluster {
 		}
 	}
 	var addresses []netip.AddrPort
-	for i := range byte(3) {
+	for i := range hosts {
 		addresses = append(addresses, netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, 1 + i}), uint16(1+i)))
 	}
 	for i, address := range addresses {
-		h := &cutHost{id: evs.ProcessorID(i + 1), quorum: new(undecided)}
-		h.quorum.decided.Store(true)
-		config := evs.Config{ID: h.id, Bind: address, Peers: addresses, FailureTimeout: cutToken}
-		config.Network = network.Open(address, func() time.Duration { return 10 * time.Microsecond })
-		h.rig, h.wait = runCorosync(t, Options{Config: config, Corosync: &corosync.Options{Quorum: h.quorum}})
+		h := &cutHost{id: evs.ProcessorID(i + 1)}
+		o := options(h)
+		o.Config = evs.Config{ID: h.id, Bind: address, Peers: addresses, FailureTimeout: cutToken}
+		o.Config.Network = network.Open(address, func() time.Duration { return 10 * time.Microsecond })
+		h.rig, h.wait = runCorosync(t, o)
 		h.program = h.join(1)
 		c.hosts = append(c.hosts, h)
 	}
@@ -276,6 +285,62 @@ func TestCPGFloodBesideASilentHostTakesLimitedMemoryAndLosesNothing(t *testing.T
 		if len(got) != messages || !slices.IsSorted(got) {
 			t.Errorf("%d of %d messages have arrived, or not in order", len(got), messages)
 		}
+	})
+}
+
+// endWhileSilent lets more programs start and end beside a silent host than one user may have clients. It returns the results of
+// what each has done, and when the host has answered again.
+func endWhileSilent(t *testing.T, do func(*library) uint32) (c *cutCluster, results map[uint32]int) {
+	const maxClients, programs = 70, 100
+	c = startCutCluster(t, 2, func(*cutHost) Options { return Options{Policy: Policy{MaxUserClients: maxClients}} })
+	h := c.hosts[0]
+	c.cut.Store(2)
+	h.program.send("waits")
+	time.Sleep(cutToken / 10)
+	results = map[uint32]int{}
+	for pid := range uint32(programs) {
+		x := h.library(abi.LibraryCPG, 2+pid) // This fails the test if the daemon is full.
+		results[do(x)]++
+		x.close()
+		time.Sleep(time.Millisecond)
+	}
+	h.program.wantEvents(time.Millisecond) // The requests still wait.
+	c.cut.Store(0)
+	time.Sleep(cutToken)
+	return c, results
+}
+
+func TestEndedCPGProgramsDoNotFillTheDaemonWhileAHostIsSilent(t *testing.T) {
+	t.Run("without a join", func(t *testing.T) {
+		bubble.Run(t, func(t *testing.T) {
+			endWhileSilent(t, func(x *library) uint32 { return x.call(abi.CallCPGMembers, "g").Code })
+		})
+	})
+	t.Run("with a join", func(t *testing.T) {
+		bubble.Run(t, func(t *testing.T) {
+			c, results := endWhileSilent(t, func(x *library) uint32 { return x.try(abi.CallCPGJoin, "other").Code })
+			if results[abi.OK] != 64 || results[abi.ErrTryAgain] != 36 {
+				t.Errorf("the joins have the results %v", results)
+			}
+			c.hosts[0].join(2)
+		})
+	})
+}
+
+func TestCPGJoinSucceedsWhileManyProgramsEnd(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		h := newCutCluster(t).hosts[0]
+		var programs []*library
+		for pid := range uint32(100) {
+			programs = append(programs, h.join(2+pid))
+		}
+		newcomer := h.library(abi.LibraryCPG, 1000)
+		time.Sleep(time.Second) // The leaves must wait for a roll call.
+		for _, x := range programs {
+			x.close()
+		}
+		time.Sleep(time.Microsecond)
+		newcomer.call(abi.CallCPGJoin, "g")
 	})
 }
 

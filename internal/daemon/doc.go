@@ -43,5 +43,6 @@
 //	reload.go      applies new settings; stall.go withholds answers while the processor is stalled
 //	restart.go     which changes need a stop of all hosts
 //	corosync.go    the clients of Corosync's libraries; only with a corosync.conf
+//	               corosync_send.go: requests that wait for a roll call; corosync_doubt.go: events after a lost merge
 //	counters.go    what operators see; http.go, metrics.go, visitors.go: for monitoring; loglimit.go limits the log
 package daemon

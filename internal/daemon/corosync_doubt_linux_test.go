@@ -1,0 +1,238 @@
+package daemon
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"stampede/internal/corosync"
+	"stampede/internal/corosync/abi"
+	"stampede/internal/corosync/votes"
+	"stampede/internal/ipc"
+	"stampede/internal/protocol/quorum"
+	"stampede/internal/testkit/bubble"
+)
+
+// The flags of quorum_trackstart.
+const trackChanges, trackChangesOnly = 2, 4
+
+// instant is so short that the daemon does not look at a socket meanwhile.
+const instant = time.Microsecond
+
+// outage is two hosts with quorum devices, which vote only when a test says so. The test watches the first host.
+type outage struct {
+	*cutCluster
+	*cutHost
+	other   *cutHost
+	device  *library
+	watcher *library // libquorum in the process of program
+}
+
+func newOutage(t *testing.T) *outage {
+	settings := quorum.Settings{Votes: 1, Expected: 3, HostVotes: map[uint32]uint32{1: 1, 2: 1},
+		DeviceVotes: 1, DeviceTimeout: int64(time.Hour), DeviceSyncTimeout: int64(time.Hour)}
+	c := startCutCluster(t, 2, func(*cutHost) Options {
+		return Options{Corosync: &corosync.Options{Settings: corosync.Settings{Quorum: settings}, Quorum: new(votes.Service)}}
+	})
+	o := &outage{cutCluster: c, cutHost: c.hosts[0], other: c.hosts[1]}
+	o.device = o.library(abi.LibraryVotequorum, 9)
+	o.device.call(abi.CallDeviceRegister, "device")
+	o.device.call(abi.CallQuorumTrack, "", trackChanges)
+	o.vote(true)
+	o.watcher = o.watch(1)
+	return o
+}
+
+// watch returns a libquorum of a process, which is told of changes from now on.
+func (h *cutHost) watch(pid uint32) *library {
+	x := h.library(abi.LibraryQuorum, pid)
+	x.call(abi.CallQuorumTrack, "", trackChangesOnly)
+	return x
+}
+
+// records returns the events with a code that arrive within a time.
+func (x *library) records(code uint32, within time.Duration) (list []abi.Record) {
+	x.events.SetReadDeadline(time.Now().Add(within))
+	defer x.events.SetReadDeadline(time.Time{})
+	for {
+		b, err := x.inbox.ReadRecord(x.events)
+		if err != nil {
+			return list
+		}
+		if r := new(abi.Record); r.Parse(b[ipc.HeaderBytes:]) && r.Code == code {
+			list = append(list, *r)
+		}
+	}
+}
+
+// wantQuorate checks the notifications that libquorum gets within a time.
+func (x *library) wantQuorate(within time.Duration, want ...bool) {
+	x.t.Helper()
+	var got []bool
+	for _, r := range x.records(abi.EventQuorum, within) {
+		got = append(got, r.Word(0) != 0)
+	}
+	if !slices.Equal(got, want) {
+		x.t.Errorf("libquorum hears quorate = %v, want %v", got, want)
+	}
+}
+
+// vote lets the device answer for the newest ring.
+func (o *outage) vote(yes bool) {
+	rings := o.device.records(abi.EventVotesNodes, time.Second)
+	o.device.call(abi.CallDevicePoll, "device", append([]uint32{abi.Bool(yes)}, rings[len(rings)-1].Words[2:5]...)...)
+}
+
+// cutInFlight parts the hosts while messages of a program are in flight, and returns when both have noticed that.
+func (c *cutCluster) cutInFlight(h *cutHost, program *library, messages ...string) {
+	program.send("before")
+	program.wantMessage([]byte("before"))
+	c.cut.Store(int32(h.id))
+	for _, m := range messages {
+		program.send(m)
+	}
+	time.Sleep(2 * cutToken)
+}
+
+// heal returns as soon as a host is quorate together with the other one.
+func (o *outage) heal() {
+	watcher := o.other.watch(8)
+	o.cut.Store(0)
+	watcher.wantEvent(abi.EventQuorum, 1)
+	time.Sleep(time.Second / 10)
+}
+
+func TestProcessThatHasLostAMergeIsNotQuorateUntilItHasTakenItsMessages(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		bystander := o.watch(2)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		o.other.program.send("later")
+		o.watcher.wantQuorate(maxDoubt/2, false)
+		bystander.wantQuorate(instant, true)
+
+		late := o.watch(1)
+		const quorateFlag = 1 << 1 // VOTEQUORUM_INFO_QUORATE
+		if late.call(abi.CallQuorumGet, "").Word(0) != 0 || o.library(abi.LibraryVotequorum, 1).call(abi.CallVotesInfo, "", 0).Word(7)&quorateFlag != 0 {
+			t.Error("the process is quorate if it asks")
+		}
+		stopped := o.watch(1)
+		stopped.call(abi.CallQuorumUntrack, "")
+
+		o.program.wantEvents(instant, "in flight", "[1]", "[2]")
+		o.program.wantMessage([]byte("later"))
+		o.watcher.wantQuorate(instant, true)
+		late.wantQuorate(instant, true)
+		stopped.wantQuorate(instant)
+		bystander.wantQuorate(instant)
+	})
+}
+
+// The program has been told "not quorate" in time, but reads both libraries only after the merge.
+func TestLateProgramOfALosingPartIsNotQuorateUntilItHasTakenItsMessages(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.vote(false)
+		o.heal()
+		o.watcher.wantQuorate(time.Second, false, false)
+		o.program.wantEvents(time.Second, "in flight", "[1]", "[2]")
+		o.watcher.wantQuorate(instant, true)
+	})
+}
+
+func TestMergeBringsNoNeedlessLossOfQuorum(t *testing.T) {
+	for name, test := range map[string]func(*outage){
+		"nothing in flight": func(o *outage) {
+			o.cutInFlight(o.cutHost, o.program)
+			o.heal()
+			o.watcher.wantQuorate(time.Second, true)
+		},
+		"the device has voted for the host": func(o *outage) {
+			o.cutInFlight(o.cutHost, o.program, "in flight")
+			o.vote(true)
+			o.heal()
+			o.watcher.wantQuorate(time.Second, true, true)
+		},
+		"the messages are taken already": func(o *outage) {
+			o.cutInFlight(o.cutHost, o.program, "in flight")
+			o.vote(false)
+			o.program.wantEvents(time.Second, "in flight", "[1]")
+			o.heal()
+			o.watcher.wantQuorate(time.Second, false, true)
+		},
+		"Pacemaker's controller": func(o *outage) {
+			controller, watcher := o.library(abi.LibraryCPG, 2), o.watch(2)
+			controller.call(abi.CallCPGJoin, "crmd\x00")
+			controller.wantEvents(time.Second, "[1]")
+			o.cutInFlight(o.cutHost, controller, "in flight")
+			o.heal()
+			watcher.wantQuorate(time.Second, true)
+			controller.wantEvents(time.Second, "in flight")
+		},
+	} {
+		t.Run(name, func(t *testing.T) { bubble.Run(t, func(t *testing.T) { test(newOutage(t)) }) })
+	}
+}
+
+func TestQuorumReturnsToAProgramThatDoesNotDispatch(t *testing.T) {
+	for name, message := range map[string]string{"short": "in flight", "longer than the socket": strings.Repeat(".", 900_000)} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				o := newOutage(t)
+				o.cutInFlight(o.cutHost, o.program, message)
+				o.heal()
+				o.watcher.wantQuorate(maxDoubt-time.Second, false)
+				o.watcher.wantQuorate(2*time.Second, true)
+				if events := o.program.eventsFor(time.Second); !slices.Contains(events, message) || !slices.Contains(events, "[2]") {
+					t.Errorf("events %.20q", events)
+				}
+			})
+		})
+	}
+}
+
+func TestQuorumReturnsWhenTheHandleInDoubtIsClosed(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		o.program.close()
+		o.watcher.wantQuorate(time.Second, false, true)
+	})
+}
+
+func TestDoubtLastsThroughASecondOutage(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "first")
+		o.heal()
+		o.program.send("between")
+		time.Sleep(10 * time.Millisecond)
+		o.cut.Store(int32(o.id))
+		o.program.send("second")
+		time.Sleep(2 * maxDoubt) // The limit does not run while the device has yet to answer.
+		o.heal()
+		o.watcher.wantQuorate(time.Second, false, false)
+		o.program.wantEvents(time.Second, "first", "[1]", "[2]", "between", "second", "[1]", "[2]")
+		o.watcher.wantQuorate(instant, true)
+	})
+}
+
+// The program can still read its messages when the daemon has ended.
+func TestStopOfTheDaemonDoesNotEndADoubt(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		o.library(abi.LibraryCfg, 7).call(abi.CallCfgShutdown, "")
+		must(t, o.wait())
+		for _, r := range o.watcher.records(abi.EventQuorum, time.Second) {
+			if r.Word(0) != 0 {
+				t.Error("the process hears that it is quorate")
+			}
+		}
+	})
+}
