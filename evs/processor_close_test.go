@@ -1,0 +1,114 @@
+package evs_test
+
+import (
+	"errors"
+	"io"
+	"testing"
+	"time"
+
+	"stampede/evs"
+	"stampede/evs/evstest"
+)
+
+// The sender's own handle receives nothing, and its backlog must not hold up Close.
+func TestCloseSendsTheAcceptedMessages(t *testing.T) {
+	for size, most := range map[int]int{0: 1, 100: 3000, 1 << 20: 100} {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			ps := startSimulated(t, c, 3, evs.Limits{})
+			sender, receiver := newHandle(t, ps[1], testGroup), newHandle(t, ps[2], testGroup)
+			time.Sleep(time.Second)
+			received := make(chan int)
+			go func() { received <- countUntilChange(t, receiver) }()
+			messages := 0
+			for messages < most && sender.McastJoined(t.Context(), evs.Agreed, make([]byte, size)) == nil {
+				messages++
+			}
+			began := time.Now()
+			must(t, ps[1].Close())
+			if took := time.Since(began); took > 200*time.Millisecond {
+				t.Errorf("Close took %v of simulated time for %d messages of %d bytes", took, messages, size)
+			}
+			if n := <-received; n != messages || n == 0 {
+				t.Errorf("%d of %d messages of %d bytes have arrived", n, messages, size)
+			}
+		})
+	}
+}
+
+// countUntilChange returns the number of messages that h receives before its configuration shrinks to two members.
+func countUntilChange(t *testing.T, h *evs.Handle) (n int) {
+	for e, err := range h.Events(t.Context()) {
+		if err != nil || e.Kind == evs.Regular && len(e.Config.Members) == 2 {
+			break
+		}
+		if e.Kind == evs.Deliver {
+			n++
+		}
+	}
+	return n
+}
+
+func TestCloseReportsWhatItCouldNotSend(t *testing.T) {
+	for name, k := range map[string]struct {
+		fault    func(c *evstest.Cluster)
+		messages int
+		want     error
+	}{
+		"cut off":            {fault: func(c *evstest.Cluster) { c.Partition(2, 3) }, messages: 10, want: evs.ErrUnconfirmed},
+		"cut off, but idle":  {fault: func(c *evstest.Cluster) { c.Partition(2, 3) }},
+		"in the majority":    {fault: func(c *evstest.Cluster) { c.Partition(3) }, messages: 10},
+		"fails in the wait":  {fault: crashAfter(10 * time.Millisecond), messages: 10, want: evs.ErrUnconfirmed},
+		"has failed earlier": {fault: crashAfter(time.Millisecond), messages: 10, want: evs.ErrUnconfirmed},
+	} {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			p := startSimulated(t, c, 3, evs.Limits{})[0]
+			h := newHandle(t, p, testGroup)
+			must(t, h.McastJoined(t.Context(), evs.Safe, []byte("confirmed")))
+			collect(t, h, 1)
+			k.fault(c)
+			for range k.messages {
+				must(t, h.McastJoined(t.Context(), evs.Agreed, []byte("last")))
+			}
+			time.Sleep(5 * time.Millisecond)
+			began := time.Now()
+			if err := p.Close(); err != k.want || time.Since(began) > 2100*time.Millisecond {
+				t.Errorf("%s: %v after %v of simulated time, want %v", name, err, time.Since(began), k.want)
+			}
+			must(t, p.Close())
+		})
+	}
+}
+
+// crashAfter returns a fault that cuts processor 1 off at once, and crashes it later.
+func crashAfter(delay time.Duration) func(*evstest.Cluster) {
+	return func(c *evstest.Cluster) {
+		c.Partition(2, 3)
+		time.AfterFunc(delay, func() { c.Crash(1) })
+	}
+}
+
+func TestCloseBeforeStartReportsTheAcceptedMessages(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		p, err := evs.New(c.Config(1))
+		must(t, err)
+		must(t, newHandle(t, p, testGroup).McastJoined(t.Context(), evs.Agreed, []byte("early")))
+		if err := p.Close(); err != evs.ErrUnconfirmed {
+			t.Errorf("Close returns %v", err)
+		}
+	})
+}
+
+func TestCloseInServeReportsTheUnsentMessage(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		p := startSimulated(t, c, 2, evs.Limits{})[0]
+		h := newHandle(t, p, testGroup)
+		var closed error
+		h.Serve(t.Context(), func([]evs.Event) error {
+			closed = errors.Join(h.TryMcastJoined(evs.Agreed, []byte("last")), p.Close())
+			return io.EOF
+		})
+		if !errors.Is(closed, evs.ErrUnconfirmed) {
+			t.Errorf("Close returns %v", closed)
+		}
+	})
+}
