@@ -151,16 +151,16 @@ func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignme
 		input, err = json.Marshal(worker.Order{Assignment: a})
 		return command, input, err
 	}
-	more, ring := 1, ""
+	extended, ring := 1, ""
 	switch vias.of(s.Via) {
 	case viaLibevsEach:
-		more = 0
+		extended = 0
 	case viaLibevsRing:
-		more, ring = 0, "1"
+		extended, ring = 0, "1"
 	}
 	contents := worker.NewContents(s.Size, a.Plan.Filler, a.Plan.Compress)
 	guarantee := int(a.Plan.Guarantee - evs.Unordered)
-	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, guarantee, more, contents.Period()} {
+	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, guarantee, extended, contents.Period()} {
 		command = append(command, strconv.Itoa(n))
 	}
 	if library == cclient.EVS {

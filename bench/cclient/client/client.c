@@ -2,11 +2,11 @@
  * Load client of a bench for a library in C. cpg.c or evs.c binds it to the
  * library that is measured.
  *
- *	client HOST HOSTS SENDERS CLIENTS SIZE GUARANTEE MORE PERIOD
+ *	client HOST HOSTS SENDERS CLIENTS SIZE GUARANTEE EXTENDED PERIOD
  *
  * HOST is the number of the client's host, from 1. The first SENDERS of the HOSTS
  * send, by CLIENTS programs each. GUARANTEE is a number as in wire.Guarantee.
- * MORE is 1 if the library is told which messages others follow at once.
+ * EXTENDED is 1 if libevs sends with evs_x_mcast.
  *
  * Standard input begins with SIZE + PERIOD bytes that messages are filled with.
  * If PERIOD is 0, all messages have the same filler (worker/contents.go). After
@@ -30,7 +30,7 @@
 
 #include "client.h"
 
-int host, guarantee, more_known;
+int host, guarantee, extended;
 size_t size;
 
 static int hosts, senders, clients;
@@ -199,7 +199,7 @@ static int64_t flood(void)
 		if (under_way >= window)
 			return NEVER; /* deliveries go on with it */
 		label(sequence % timed == 0 ? t : 0);
-		if (!bus_cast(payload, size, i + 1 < burst && under_way + 1 < window ? CAST_MORE : 0))
+		if (!bus_cast(payload, size, 0))
 			return SOON;
 		sequence++;
 	}
@@ -211,13 +211,13 @@ static int64_t pace(void)
 {
 	int64_t t = now();
 	for (uint64_t i = 0, burst = bus_burst(); i < burst; i++) {
-		int64_t at = slot_of(sequence), next = slot_of(sequence + 1);
+		int64_t at = slot_of(sequence);
 		if (at >= end_at || t >= end_at + grace)
 			return finish();
 		if (t < at)
 			return at - t;
 		label(at);
-		if (!bus_cast(payload, size, i + 1 < burst && next <= t && next < end_at ? CAST_MORE : 0))
+		if (!bus_cast(payload, size, 0))
 			return SOON;
 		sequence++;
 	}
@@ -358,7 +358,7 @@ int main(int argc, char **argv)
 	if (argc != 9)
 		fail("eight arguments, not %d", argc - 1);
 	host = atoi(argv[1]), hosts = atoi(argv[2]), senders = atoi(argv[3]), clients = atoi(argv[4]);
-	size = strtoul(argv[5], NULL, 10), guarantee = atoi(argv[6]), more_known = atoi(argv[7]);
+	size = strtoul(argv[5], NULL, 10), guarantee = atoi(argv[6]), extended = atoi(argv[7]);
 	period = strtoul(argv[8], NULL, 10);
 	if (hosts < 1 || senders < 1 || senders > hosts || clients < 1)
 		fail("%d senders of %d hosts, %d clients each", senders, hosts, clients);

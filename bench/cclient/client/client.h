@@ -11,7 +11,7 @@
 extern int host;       /* whose client this is, from 1: the sender that its messages have */
 extern size_t size;    /* bytes of a message */
 extern int guarantee;  /* of messages, as evs_guarantee_t numbers them */
-extern int more_known; /* the library is told which messages others follow at once */
+extern int extended; /* libevs sends with evs_x_mcast */
 
 void fail(const char *format, ...) __attribute__((format(printf, 1, 2), noreturn));
 void deliver(uint64_t sender, int mine, uint64_t number, const void *msg, size_t length); /* mine: this client sent it */
@@ -22,8 +22,7 @@ void configured(size_t members); /* hosts in the group, at the beginning and whe
  * configured.
  */
 enum cast_flag {
-	CAST_MORE = 1,  /* others follow at once */
-	CAST_MARKER = 2 /* the last message, which is always agreed */
+	CAST_MARKER = 1 /* the last message, which is always agreed */
 };
 void bus_open(void);                                     /* waits for the daemon, and joins */
 int bus_fd(void);                                        /* readable when there is something to dispatch */

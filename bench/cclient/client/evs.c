@@ -60,8 +60,8 @@ int bus_cast(const void *msg, size_t length, int flags)
 {
 	struct iovec iov = {(void *)(uintptr_t)msg, length};
 	evs_guarantee_t g = flags & CAST_MARKER ? EVS_TYPE_AGREED : (evs_guarantee_t)guarantee;
-	cs_error_t e = more_known
-		? evs_x_mcast(evs, g, EVS_X_JOINED | (flags & CAST_MORE ? EVS_X_MORE : 0), NULL, 0, &iov, 1, NULL)
+	cs_error_t e = extended
+		? evs_x_mcast(evs, g, EVS_X_JOINED, NULL, 0, &iov, 1, NULL)
 		: evs_mcast_joined(evs, g, &iov, 1);
 	if (e == CS_ERR_TRY_AGAIN)
 		return 0;
