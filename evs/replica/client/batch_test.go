@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"io"
 	"net"
@@ -22,7 +21,6 @@ import (
 // traffic counts what a client does on its connections.
 type traffic struct {
 	dials, writes atomic.Int64
-	released      bool // whether the replica seems to take no batches
 }
 
 type watchedConn struct {
@@ -30,24 +28,13 @@ type watchedConn struct {
 	*traffic
 }
 
-func (c watchedConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if c.released && n == 49 && port.Type(b[4]) == port.TypeWelcome {
-		binary.LittleEndian.PutUint64(b[37:], 0)
-	}
-	return n, err
-}
-
 func (c watchedConn) Write(b []byte) (int, error) {
 	c.writes.Add(1)
-	if c.released && (port.Type(b[4]) == port.TypeBatch || port.FrameBytes(b) != len(b)) {
-		panic("a released replica gets several queries at once")
-	}
 	return c.Conn.Write(b)
 }
 
 // watchedReader starts the service with round trips of 2 ms. A query that is a duration takes that long.
-func watchedReader(s *service, released bool) (*client.Reader, *traffic) {
+func watchedReader(s *service) (*client.Reader, *traffic) {
 	s.query = func(m *echo, query []byte) func(io.Writer) error {
 		d, err := time.ParseDuration(string(query))
 		if err != nil {
@@ -64,7 +51,7 @@ func watchedReader(s *service, released bool) (*client.Reader, *traffic) {
 	s.startAll()
 	s.do(1, "a")
 	s.Disturb(evstest.Faults{Delay: time.Millisecond})
-	seen := &traffic{released: released}
+	seen := new(traffic)
 	o := s.at("1")
 	o.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		seen.dials.Add(1)
@@ -92,19 +79,29 @@ func queryWithin(r *client.Reader, limit time.Duration, query string) error {
 	return err
 }
 
-func withEitherReplica(t *testing.T, f func(*testing.T, *client.Reader, *traffic)) {
-	for name, released := range map[string]bool{"present": false, "released": true} {
-		t.Run(name, func(t *testing.T) {
-			simulate(t, 2, func(t *testing.T, s *service) {
-				r, seen := watchedReader(s, released)
-				f(t, r, seen)
-			})
-		})
-	}
+func withWatchedReader(t *testing.T, f func(*testing.T, *client.Reader, *traffic)) {
+	simulate(t, 2, func(t *testing.T, s *service) {
+		r, seen := watchedReader(s)
+		f(t, r, seen)
+	})
+}
+
+func TestReplicaWithoutBatchesIsRefused(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, _ *service) {
+		r := newReader(t, client.Options{Dial: func(context.Context, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			go io.Copy(io.Discard, far)
+			go far.Write(new(port.Welcome).Append(nil))
+			return near, nil
+		}})
+		if err := queryWithin(r, time.Hour, ""); err == nil || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "0.18.0") {
+			t.Errorf("the query ends with %v", err)
+		}
+	})
 }
 
 func TestQueriesShareRoundTripsAndFailAlone(t *testing.T) {
-	withEitherReplica(t, func(t *testing.T, r *client.Reader, seen *traffic) {
+	withWatchedReader(t, func(t *testing.T, r *client.Reader, seen *traffic) {
 		took := together(1000, func(i int) {
 			switch i % 20 {
 			case 0:
@@ -115,14 +112,14 @@ func TestQueriesShareRoundTripsAndFailAlone(t *testing.T) {
 				wantAnswer(t, r, strconv.Itoa(i), strings.Repeat("1", i))
 			}
 		})
-		if !seen.released && (took > 30*time.Millisecond || seen.dials.Load() > 16 || seen.writes.Load() > 150) {
+		if took > 30*time.Millisecond || seen.dials.Load() > 16 || seen.writes.Load() > 150 {
 			t.Errorf("%v, %d connections and %d writes", took, seen.dials.Load(), seen.writes.Load())
 		}
 	})
 }
 
 func TestLoneCallerLeavesItsConnectionOpenUnlessTheQueryHangs(t *testing.T) {
-	withEitherReplica(t, func(t *testing.T, r *client.Reader, seen *traffic) {
+	withWatchedReader(t, func(t *testing.T, r *client.Reader, seen *traffic) {
 		for i, query := range []string{"100ms", "1h"} {
 			wantAnswer(t, r, "", "1")
 			wantError(t, queryWithin(r, 10*time.Millisecond, query), context.DeadlineExceeded, "")
@@ -137,7 +134,7 @@ func TestLoneCallerLeavesItsConnectionOpenUnlessTheQueryHangs(t *testing.T) {
 
 // The connections can answer about 300 of these queries a second, and get 1,000.
 func TestOverloadedReaderKeepsAnswering(t *testing.T) {
-	withEitherReplica(t, func(t *testing.T, r *client.Reader, seen *traffic) {
+	withWatchedReader(t, func(t *testing.T, r *client.Reader, seen *traffic) {
 		var answered atomic.Int64
 		together(2000, func(i int) {
 			time.Sleep(time.Duration(i) * time.Millisecond)
@@ -157,7 +154,7 @@ func TestOverloadedReaderKeepsAnswering(t *testing.T) {
 
 func TestSlowQueriesAndCallersHoldUpNoOthers(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		r, _ := watchedReader(s, false)
+		r, _ := watchedReader(s)
 		together(500, func(i int) {
 			switch began := time.Now(); {
 			case i%100 == 1:
@@ -181,7 +178,7 @@ func TestSlowQueriesAndCallersHoldUpNoOthers(t *testing.T) {
 func TestIdleReadersGiveWay(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
 		s.options.MaxConnections = 4
-		r, seen := watchedReader(s, false)
+		r, seen := watchedReader(s)
 		together(50, func(int) {
 			for range 20 {
 				wantAnswer(t, r, "", "1")

@@ -26,7 +26,7 @@ func countFailures(r *client.Reader, workers, rounds int, limit time.Duration, q
 
 func TestBusyReaderKeepsItsOrderAfterACallerHasLeft(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		r, _ := watchedReader(s, false)
+		r, _ := watchedReader(s)
 		time.AfterFunc(300*time.Millisecond, func() { queryWithin(r, time.Millisecond, "20ms") })
 		if n := countFailures(r, 200, 5, 500*time.Millisecond, "20ms"); n > 0 {
 			t.Errorf("%d queries fail", n)
@@ -36,7 +36,7 @@ func TestBusyReaderKeepsItsOrderAfterACallerHasLeft(t *testing.T) {
 
 func TestNewReaderOpensItsConnectionsTogether(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		watchedReader(s, false)
+		watchedReader(s)
 		o := client.Options{Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 			time.Sleep(100 * time.Millisecond)
 			return s.dial(ctx, "1")
@@ -51,7 +51,7 @@ func TestNewReaderOpensItsConnectionsTogether(t *testing.T) {
 
 func TestBatchesShrinkForSlowQueriesAndGrowAgain(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		r, _ := watchedReader(s, false)
+		r, _ := watchedReader(s)
 		s.Disturb(evstest.Faults{Delay: 10 * time.Millisecond})
 		for _, x := range []struct {
 			query string
@@ -67,7 +67,7 @@ func TestBatchesShrinkForSlowQueriesAndGrowAgain(t *testing.T) {
 
 func TestLongAnswersReuseTheirConnections(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		watchedReader(s, false)
+		watchedReader(s)
 		var dials atomic.Int64
 		r := newReader(t, client.Options{Dial: func(ctx context.Context, _ string) (net.Conn, error) {
 			dials.Add(1)
@@ -91,7 +91,7 @@ func TestLongAnswersReuseTheirConnections(t *testing.T) {
 // The connections can answer 26 of these queries a second, and get 50. A Reader ends so slow a query when its caller leaves.
 func TestReaderKeepsAnsweringUnderAnOverloadOfSlowQueries(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		r, _ := watchedReader(s, false)
+		r, _ := watchedReader(s)
 		var answered atomic.Int64
 		together(500, func(i int) {
 			time.Sleep(time.Duration(i) * 20 * time.Millisecond)
@@ -107,7 +107,7 @@ func TestReaderKeepsAnsweringUnderAnOverloadOfSlowQueries(t *testing.T) {
 
 func TestSlowQueryDoesNotFailTheQuickOnesOfABusyReader(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *service) {
-		r, _ := watchedReader(s, false)
+		r, _ := watchedReader(s)
 		time.AfterFunc(300*time.Millisecond, func() { queryWithin(r, time.Minute, "600ms") })
 		if n := countFailures(r, 200, 8, 400*time.Millisecond, "20ms"); n > 0 { // In order, they take up to 376 ms.
 			t.Errorf("%d queries fail", n)

@@ -1,6 +1,6 @@
 package port
 
-// TakesBatches is a bit of Welcome.Last on a connection for queries. Replicas up to 0.10.0 do not set it.
+// TakesBatches is a bit of Welcome.Last on a connection for queries. Clients refuse a replica that does not set it.
 const TakesBatches = 1
 
 // MaxBatchBytes is the maximum length of a batch without the type of its frame. The longest query just fits.
