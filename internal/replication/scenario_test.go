@@ -261,10 +261,10 @@ func TestWrongStateAtStart(t *testing.T) {
 	})
 }
 
-// TestStartAmongOldReplicas: the others do not tell whether they have the same state, so the new one waits for a while only.
-func TestStartAmongOldReplicas(t *testing.T) {
+// The others do not tell whether they have the same state.
+func TestStartAmongStuckReplicasWaitsOnlyForAWhile(t *testing.T) {
 	play(t, 3, a|b|c, func(w *world) {
-		w.hosts[0].Old, w.hosts[1].Old = true, true
+		w.hosts[0].Frozen, w.hosts[1].Frozen = true, true
 		w.restart(2)
 		w.run(nil)
 		if w.hosts[2].Core.Ready() {
@@ -276,7 +276,9 @@ func TestStartAmongOldReplicas(t *testing.T) {
 		if !w.hosts[2].Core.Ready() || w.now > 4e9 {
 			t.Errorf("after %d s: %s", w.now/1e9, w.hosts[2].Core.Status().Problem)
 		}
-		w.hosts[0].Old, w.hosts[1].Old = false, false
+		w.hosts[0].Frozen, w.hosts[1].Frozen = false, false
+		w.restart(0)
+		w.restart(1)
 	})
 }
 

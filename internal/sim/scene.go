@@ -91,9 +91,6 @@ type answer struct {
 	read  bool
 }
 
-// request describes what was answered.
-func (a answer) request() (size int, flood, read bool) { return a.size, a.flood, a.read }
-
 // delivery is a message that a node delivers. After a lie, its sender may not have sent it, and life may be nil.
 type delivery struct {
 	node  *node

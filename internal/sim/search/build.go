@@ -42,9 +42,6 @@ func (b builder) buildRevision(ctx context.Context, revision string) (string, er
 	if _, err := b.run(ctx, source, archive, "tar", "-x"); err != nil {
 		return "", err
 	}
-	if _, err := os.Stat(filepath.Join(source, meterFile)); err != nil {
-		return "", fmt.Errorf("%s cannot run situations, because its simulator measures no speed: name 0.7.0 (bf003f62) or a later revision", revision)
-	}
 	if err := b.renameModule(ctx, source); err != nil {
 		return "", err
 	}

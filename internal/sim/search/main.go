@@ -2,7 +2,7 @@
 // release. It runs random situations on both, in simulated time and with the default settings. At the top of the clone:
 //
 //	go run ./internal/sim/search                      search for ten minutes
-//	go run ./internal/sim/search -time 20m bf003f62   compare with another revision
+//	go run ./internal/sim/search -time 20m HEAD~3     compare with another revision
 //	go run ./internal/sim/search -only NAME           repeat a finding
 //	go run ./internal/sim/search -promise -time 1m    only check the latency beside a slow member
 //	go run ./internal/sim/search -script NAME         print a world, for stampede sim --verbose

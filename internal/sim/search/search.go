@@ -100,10 +100,9 @@ func (s *search) work(ctx context.Context) error {
 	}
 }
 
-// examine judges a situation. It starts new simulators, because those up to 0.9.0 grow by
-// gigabytes as they run worlds of different sizes.
+// examine judges a situation. It starts new simulators, so that none keeps the memory of an earlier, larger world.
 func (s *search) examine(ctx context.Context, next *situation.Situation) (finding, error) {
-	revision, err := startSimulator(ctx, s.revisionProgram, collectEarly)
+	revision, err := startSimulator(ctx, s.revisionProgram)
 	if err != nil {
 		return finding{}, err
 	}

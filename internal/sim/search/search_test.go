@@ -270,13 +270,11 @@ func TestPlantedRegressionIsFound(t *testing.T) {
 	}
 }
 
-func TestEachReleaseWithASimulatorRunsSituations(t *testing.T) {
+func TestLastReleaseRunsSituations(t *testing.T) {
 	testenv.Long(t)
-	for _, revision := range []string{"bf003f62", lastRelease} {
-		o := options{root: "../../..", revision: revision, limit: time.Hour, only: "sparse/none/all/1s commands/none/all/1s"}
-		if out, err := searchIn(t, t.Context(), o); err != nil || !strings.Contains(out, " 2 compared") {
-			t.Errorf("%s: the search ends with %v:\n%s", revision, err, out)
-		}
+	o := options{root: "../../..", revision: lastRelease, limit: time.Hour, only: "sparse/none/all/1s commands/none/all/1s"}
+	if out, err := searchIn(t, t.Context(), o); err != nil || !strings.Contains(out, " 2 compared") {
+		t.Errorf("the search ends with %v:\n%s", err, out)
 	}
 }
 
@@ -285,7 +283,7 @@ func TestIncompleteSearchFails(t *testing.T) {
 	for want, o := range map[string]options{
 		"nothing was compared":     {revision: lastRelease, limit: time.Nanosecond},
 		"name a commit":            {revision: "no-such-revision", limit: time.Hour},
-		"cannot run situations":    {revision: "1917d873", limit: time.Hour},
+		"does not compile":         {revision: "1917d873", limit: time.Hour},
 		`"nonsense" is not a part`: {revision: lastRelease, limit: time.Hour, only: "nonsense"},
 	} {
 		o.root = "../../.."
