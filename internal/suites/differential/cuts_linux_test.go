@@ -3,6 +3,8 @@ package differential
 import (
 	"fmt"
 	"slices"
+	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -30,9 +32,11 @@ type fault struct {
 	// stops is set if the victim's daemon is stopped. A Corosync that resumes may find an old token in its socket, and
 	// then commits the word "cut" alone. So that word is not compared, but Stampede must not commit it alone.
 	stops bool
-	// unaware is set if the victim need never hear that it has lost the quorum, on Corosync as on Stampede. So its
-	// notifications are not compared, and it may commit the messages of a flood that were in flight.
+	// unaware is set if the victim can merge before it has a result of its own. Stampede then says "not quorate" only if
+	// messages were in flight, and Corosync by chance, so the victim's notifications are not compared.
 	unaware bool
+	// hasDevice is set if the cluster is two hosts and a quorum device, in place of three hosts.
+	hasDevice bool
 }
 
 var faults = []fault{
@@ -45,6 +49,8 @@ var faults = []fault{
 	{name: "short cut", totem: patientTotem, play: playShortCut},
 	{name: "stop", totem: usualTotem, play: playStop, stops: true, unaware: true},
 	{name: "stop and cut", totem: usualTotem, play: playStopAndCut, stops: true},
+	{name: "cut and freeze", totem: usualTotem, play: playCutAndFreeze, unaware: true},
+	{name: "cut ends before the device answers", totem: usualTotem, prepare: startDevices, play: playOutage, unaware: true, hasDevice: true},
 	{name: "join and leave", totem: usualTotem, prepare: addSecondWriters, play: playJoinAndLeave},
 }
 
@@ -66,6 +72,14 @@ func awaitMinority(p *partition) {
 	p.awaitGroup(p.victim)
 	p.awaitQuorum("no", p.victim)
 	p.awaitWord("cut", p.victim, p.victim)
+}
+
+// awaitMerge waits until the victim has seen the others return. Its group and quorum alone do not show that if it has yet to
+// notice the cut.
+func awaitMerge(p *partition) {
+	p.await("the return of the others", []*writer{p.victim}, func(events []event) bool {
+		return last(events[p.skipped[p.victim]:], "group").joined != ""
+	})
 }
 
 // writeApartAndHeal has both sides write while they know of the cut. When the victim has that word, it has also read
@@ -107,6 +121,45 @@ func stopUntilExcluded(p *partition) {
 func playStop(p *partition) {
 	stopUntilExcluded(p)
 	p.signal(p.victim, syscall.SIGCONT)
+	awaitMerge(p)
+}
+
+// playCutAndFreeze freezes a host that has not noticed a cut yet, and lets it return to a whole network. Its writer resumes
+// last, and finds the result of the merge beside the messages that were in flight.
+func playCutAndFreeze(p *partition) {
+	p.cut(lab.Between(p.sides()))
+	p.signal(p.victim, syscall.SIGSTOP)
+	testenv.Must(p.t, p.victim.process.Signal(syscall.SIGSTOP))
+	p.survivor.tell("write cut")
+	awaitMajority(p)
+	p.heal()
+	p.signal(p.victim, syscall.SIGCONT)
+	p.await("the return of the victim", []*writer{p.survivor}, func(events []event) bool { return last(events, "group").joined != "" })
+	time.Sleep(inFlightTime)
+	testenv.Must(p.t, p.victim.process.Signal(syscall.SIGCONT))
+	awaitMerge(p)
+}
+
+// startDevices starts quorum devices that answer only for the rings of the survivor.
+func startDevices(p *partition) {
+	for _, h := range p.Hosts {
+		h.Spawn(p.device, strconv.Itoa(p.survivor.host))
+	}
+	for _, h := range p.Hosts {
+		rig.Until(p.t, "the device votes at "+h.Name, func() bool {
+			status, _ := h.Output("corosync-quorumtool", "-s")
+			return strings.Contains(strings.Join(strings.Fields(status), " "), "Total votes: 3")
+		})
+	}
+}
+
+// playOutage heals a cut when the survivor has gone on with the vote of its device, while the victim still waits for an answer.
+func playOutage(p *partition) {
+	p.cut(lab.Between(p.sides()))
+	p.survivor.tell("write cut")
+	awaitMajority(p)
+	p.heal()
+	awaitMerge(p)
 }
 
 // playStopAndCut resumes a daemon that then finds itself alone.
@@ -142,6 +195,13 @@ func playJoinAndLeave(p *partition) {
 	writeApartAndHeal(p)
 }
 
+func (f fault) hosts() int {
+	if f.hasDevice {
+		return 2
+	}
+	return 3
+}
+
 // A scenario is a fault at one host.
 type scenario struct {
 	fault
@@ -149,12 +209,12 @@ type scenario struct {
 }
 
 // run plays the scenario on a new cluster, until all hosts have merged. It asks for the victim when the cluster has formed.
-func (s scenario) run(t *testing.T, program string, layer rig.Layer, victim func(*partition) int) (p *partition, why disturbance) {
-	p = &partition{t: t, program: program, names: map[string]string{}, skipped: map[*writer]int{}}
-	p.Cluster = rig.New(t, rig.Options{Lab: rig.Lab(t, 3, 1), Layer: layer})
+func (s scenario) run(t *testing.T, built programs, layer rig.Layer, victim func(*partition) int) (p *partition, why disturbance) {
+	p = &partition{t: t, programs: built, names: map[string]string{}, skipped: map[*writer]int{}}
+	p.Cluster = rig.New(t, rig.Options{Lab: rig.Lab(t, s.hosts(), 1), Layer: layer})
 	defer p.end()
 	defer catchDisturbance(&why)
-	p.start(s.totem)
+	p.start(s.fault)
 	p.chooseVictim(victim(p))
 	if s.prepare != nil {
 		s.prepare(p)
@@ -214,15 +274,14 @@ func withoutGroupAfterLeave(name string, events []event) (kept []event) {
 func (s scenario) check(t *testing.T, p *partition) {
 	tr := p.result
 	for _, name := range tr.names() {
-		isUnaware := s.unaware && name == p.victim.name
 		alone := tr.committedAlone(name, p.survivor.name, p.witness.name)
-		if len(alone) > 0 && !(isUnaware && wereInFlight(alone, tr.messages(name))) {
+		if len(alone) > 0 {
 			t.Errorf("writer %s has committed %d messages that the majority lacks, from %v to %v", name, len(alone), alone[0], alone[len(alone)-1])
 		}
 		if err := tr.checkOwnOrder(name); err != nil {
 			t.Error(err)
 		}
-		if !isUnaware && !tr.agreesWhileQuorate(name, p.witness.name) {
+		if !tr.agreesWhileQuorate(name, p.witness.name) {
 			t.Errorf("while it is quorate, writer %s gets messages in another order than writer %s", name, p.witness.name)
 		}
 	}
@@ -231,18 +290,10 @@ func (s scenario) check(t *testing.T, p *partition) {
 	}
 }
 
-// wereInFlight reports whether some messages of one sender all precede its word "cut", which is among the received ones.
-func wereInFlight(some, received []message) bool {
-	newest := some[len(some)-1]
-	return slices.ContainsFunc(received, func(m message) bool {
-		return m.sender == newest.sender && m.word == "cut" && m.number > newest.number
-	})
-}
-
 // compare plays the scenario once on Stampede, where the victim comes the given number of places after the sequencer.
 // The outcome must be one that Corosync has, too. Corosync gets several tries, because chance decides where its token is.
-func (s scenario) compare(t *testing.T, program string, corosync, stampede rig.Layer, place int) {
-	ours, problem := s.run(t, program, stampede, func(p *partition) int { return (p.sequencer()+place-1)%3 + 1 })
+func (s scenario) compare(t *testing.T, built programs, corosync, stampede rig.Layer, place int) {
+	ours, problem := s.run(t, built, stampede, func(p *partition) int { return (p.sequencer()+place-1)%s.hosts() + 1 })
 	if problem != "" {
 		t.Fatalf("on Stampede, %s", problem)
 	}
@@ -254,7 +305,7 @@ func (s scenario) compare(t *testing.T, program string, corosync, stampede rig.L
 
 	const tries = 5
 	for try := 1; try <= tries; try++ {
-		theirs, problem := s.run(t, program, corosync, func(*partition) int { return ours.victim.host })
+		theirs, problem := s.run(t, built, corosync, func(*partition) int { return ours.victim.host })
 		if problem == "" {
 			if s.outcome(theirs) == outcome {
 				return
@@ -270,14 +321,15 @@ func TestWritersCommitWhatTheyWouldOnCorosync(t *testing.T) {
 	testenv.Long(t)
 	testenv.NeedRoot(t)
 	corosync, stampede := rig.Corosync(t), rig.AsCorosync(rig.Program(t), rig.Libraries(t))
-	program := rig.Scratch("writer")
-	rig.Build(t, "gcc", "-Wall", "-Wextra", "-Werror", "-o", program, "testdata/writer.c", "-lcpg", "-lquorum")
+	built := programs{writer: rig.Scratch("writer"), device: rig.Scratch("device")}
+	rig.Build(t, "gcc", "-Wall", "-Wextra", "-Werror", "-o", built.writer, "testdata/writer.c", "-lcpg", "-lquorum")
+	rig.Build(t, "gcc", "-Wall", "-Wextra", "-Werror", "-o", built.device, "testdata/device.c", "-lvotequorum")
 	for _, f := range faults {
-		for place, victim := range []string{"sequencer", "second host", "third host"} {
+		for place, victim := range []string{"sequencer", "second host", "third host"}[:f.hosts()] {
 			for _, load := range []string{"lone", "flood"} {
 				t.Run(f.name+"/"+victim+"/"+load, func(t *testing.T) {
 					t.Parallel()
-					scenario{f, load == "flood"}.compare(t, program, corosync, stampede, place)
+					scenario{f, load == "flood"}.compare(t, built, corosync, stampede, place)
 				})
 			}
 		}

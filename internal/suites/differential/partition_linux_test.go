@@ -15,11 +15,14 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// A partition is a cluster of three hosts with a writer on each, in which one host, the victim, is separated from the others.
+// programs are the paths of the programs of testdata/writer.c and testdata/device.c.
+type programs struct{ writer, device string }
+
+// A partition is a cluster of two or three hosts with a writer on each, in which one host, the victim, is separated from the others.
 type partition struct {
 	*rig.Cluster
-	t       *testing.T
-	program string // path of the program of testdata/writer.c
+	programs
+	t *testing.T
 
 	writers []*writer         // those of the hosts in their order, and then any further ones
 	members []*writer         // those that are in the group when all hosts are together
@@ -28,19 +31,22 @@ type partition struct {
 
 	victim   *writer
 	survivor *writer // stays in the majority, and writes
-	witness  *writer // stays in the majority, and only reads
+	witness  *writer // stays in the majority, and only reads; with two hosts, it is the survivor
 
 	result trace // taken before the daemons are killed, which makes the writers fail
 }
 
 // start starts the daemons and writers, and returns when they are all together.
-func (p *partition) start(totem string) {
+func (p *partition) start(f fault) {
 	avoidARP(p.t, p.Lab)
-	var nodes string
+	var quorum, nodes string
+	if f.hasDevice {
+		quorum = "device {\nmodel: net\nvotes: 1\n}"
+	}
 	for _, h := range p.Hosts {
 		nodes += rig.CorosyncNode(h.ID, "ring0_addr: %v", h.IPv4)
 	}
-	p.Configure(rig.CorosyncConf("cluster_name: differential\n"+totem, "", nodes))
+	p.Configure(rig.CorosyncConf("cluster_name: differential\n"+f.totem, quorum, nodes))
 	p.StartDaemons()
 	for _, h := range p.Hosts {
 		p.addWriter(h.ID, strconv.Itoa(h.ID))
@@ -54,7 +60,7 @@ func (p *partition) start(totem string) {
 }
 
 func (p *partition) addWriter(host int, name string) *writer {
-	w := startWriter(p.t, p.program, p.Hosts[host-1], name)
+	w := startWriter(p.t, p.programs.writer, p.Hosts[host-1], name)
 	p.writers = append(p.writers, w)
 	p.names[w.pid] = name
 	return w
@@ -86,8 +92,9 @@ func (p *partition) sequencer() int {
 
 func (p *partition) chooseVictim(host int) {
 	p.victim = p.writers[host-1]
-	p.survivor = p.writers[host%3]
-	p.witness = p.writers[(host+1)%3]
+	others := slices.Concat(p.writers[host:], p.writers[:host-1])
+	p.survivor = others[0]
+	p.witness = others[len(others)-1]
 }
 
 // beginTrace omits the events so far from the trace, because they depend on the order in which the hosts have started.
@@ -122,7 +129,7 @@ func (p *partition) cut(cuts []lab.Cut) {
 
 // sides returns the hosts of the victim and of the majority.
 func (p *partition) sides() (minority, majority []int) {
-	return []int{p.victim.host}, []int{p.survivor.host, p.witness.host}
+	return []int{p.victim.host}, slices.Compact([]int{p.survivor.host, p.witness.host})
 }
 
 func (p *partition) heal() { testenv.Must(p.t, p.Lab.Heal(p.t.Context())) }
@@ -165,7 +172,7 @@ func (p *partition) awaitGroup(writers ...*writer) {
 	for _, w := range writers {
 		names = append(names, w.name)
 	}
-	members := sortedList(strings.Join(names, ","), nil)
+	members := sortedList(strings.Join(slices.Compact(names), ","), nil)
 	p.await("the group ["+members+"]", writers, func(events []event) bool { return last(events, "group").members == members })
 }
 

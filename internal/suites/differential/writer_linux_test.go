@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,11 +17,12 @@ import (
 
 // A writer is a process of testdata/writer.c.
 type writer struct {
-	name  string // the id of its host, and "b" for the second writer there
-	host  int
-	pid   string
-	input io.Writer
-	ended chan struct{} // closed when the process has ended
+	name    string // the id of its host, and "b" for the second writer there
+	host    int
+	pid     string
+	process *os.Process
+	input   io.Writer
+	ended   chan struct{} // closed when the process has ended
 
 	mu    sync.Mutex
 	lines []string
@@ -30,7 +32,7 @@ type writer struct {
 func startWriter(t *testing.T, program string, h *rig.Host, name string) *writer {
 	cmd := h.Command(program)
 	input, output := testenv.Pipes(t, cmd)
-	w := &writer{name: name, host: h.ID, pid: strconv.Itoa(cmd.Process.Pid), input: input, ended: make(chan struct{})}
+	w := &writer{name: name, host: h.ID, pid: strconv.Itoa(cmd.Process.Pid), process: cmd.Process, input: input, ended: make(chan struct{})}
 	go func() {
 		defer close(w.ended)
 		for lines := bufio.NewScanner(output); lines.Scan(); {
