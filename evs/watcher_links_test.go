@@ -241,7 +241,7 @@ func TestWrongLinks(t *testing.T) {
 	at := netip.MustParseAddrPort
 	for field, change := range map[string]func(*evs.Config){
 		"Links: 9 links are too many": func(c *evs.Config) { c.Links = slices.Repeat(c.Links, evs.MaxLinks) },
-		"Network: it has only one":    func(c *evs.Config) { c.Network = struct{ evs.Network }{} },
+		"Network: it has only one":    func(c *evs.Config) { c.Network = struct{ evs.Network }{new(hub.Hub).Open(at("10.0.0.1:1"), nil)} },
 		"KeyFile: missing":            func(c *evs.Config) { c.Links[0].Bind = at("192.0.2.7:0") },
 		"PeerLinks[127.0.0.2]":        func(c *evs.Config) { c.PeerLinks = map[netip.Addr]int{at("127.0.0.2:1").Addr(): -1} },
 		"Links[0].BindName":           func(c *evs.Config) { c.Links[0].BindName, c.Insecure = "127.0.0.1", true },

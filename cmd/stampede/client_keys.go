@@ -23,10 +23,13 @@ func keysVerb() *cobra.Command {
 		Use:   "keys",
 		Short: "Change the key of the cluster while it runs",
 		Long: `Change the key that encrypts what the processors of the cluster send to each
-other. No message is lost, and the configuration stays. On each host, append the
-new key to the daemon's key file, and let the daemon read it with add. On one
-host, make all daemons use the new key. Then remove the old key from each file.
-Finally, on one host, drop the old key.
+other. No message is lost, and the configuration stays. The short way needs none
+of these commands: replace the key file on each host, and run stampede reload.
+
+With them, you choose the time of each step. On each host, append the new key to
+the daemon's key file, and let the daemon read it with add. On one host, make all
+daemons use the new key. Then remove the old key from each file. Finally, on one
+host, drop the old key.
 
 For a program that embeds its processor, name its admin socket with --socket. If
 it has none, restart the program in place of add: it reads its key file then.
@@ -151,10 +154,13 @@ func keysDropVerb() *cobra.Command {
 		Short: "Make all daemons of the cluster refuse a key",
 		Long: `Make all daemons of the cluster forget a key, and wait until they have. What is
 encrypted with it is then refused. If some daemon still encrypts with the key,
-nothing changes, and the error names its processor. A daemon that is not in the
-configuration at the moment can come back only if it has the key in use: a
-warning names those that are expected, or that vote in a service. Such a daemon
-still accepts the dropped key, so repeat this command when it is back.`,
+nothing changes, and the error names its processor. Nor does it while the key is
+in this daemon's key file, because a restart would make it valid again.
+
+A daemon that is not in the configuration at the moment can come back only if it
+has the key in use: a warning names those that are expected, or that vote in a
+service. Such a daemon still accepts the dropped key, so repeat this command when
+it is back.`,
 		Example: `  stampede keys drop 0d1e77c3`,
 	})
 }
