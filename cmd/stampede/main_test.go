@@ -25,6 +25,10 @@ const asProgram = "TEST_AS_STAMPEDE"
 // withoutGrace names the variable that sets the program's backlogGrace to 0.
 const withoutGrace = "TEST_WITHOUT_GRACE"
 
+// withSystemSocket names the variable that sets the program's systemSocket. By default it has none, so that a daemon of
+// this machine does not disturb the tests.
+const withSystemSocket = "TEST_SYSTEM_SOCKET"
+
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) == "1" {
 		for _, limit := range []*time.Duration{
@@ -35,6 +39,7 @@ func TestMain(m *testing.M) {
 		if os.Getenv(withoutGrace) == "1" {
 			backlogGrace = 0
 		}
+		systemSocket = os.Getenv(withSystemSocket)
 		main()
 		return
 	}
