@@ -1,5 +1,3 @@
-//go:build !exported
-
 package batch_test
 
 import (

@@ -1,5 +1,3 @@
-//go:build !exported
-
 package evs
 
 // Shortcuts returns the number of events that Events has taken by its shortcut.

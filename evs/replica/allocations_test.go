@@ -1,4 +1,4 @@
-//go:build !race && !exported
+//go:build !race
 
 package replica_test
 
