@@ -21,6 +21,7 @@ type cluster struct {
 	lives   uint64
 	changes int // number of requests to change the voters
 	reads   int // number of reads that have begun
+	copied  diskCopy
 	output  *Output
 }
 
@@ -43,6 +44,8 @@ type host struct {
 	endpoint
 	process
 	disk Stored
+	// witnessed is the last result of Core.Witness.
+	witnessed []byte
 }
 
 // An endpoint is a host's processor. In a daemon, it outlasts the process.
@@ -133,6 +136,7 @@ func (c *cluster) start(i model.Host) {
 	h := &c.hosts[i]
 	c.lives++
 	config := Config{Self: idOf(i), Life: c.lives, Memory: c.memory, Stored: h.disk, Ahead: 2, TrailBytes: 1}
+	config.Witnessed = h.witnessed
 	config.PartBytes = 40 // Each Piece has one entry, so a crash can interrupt a transfer anywhere.
 	if len(c.oracle.committed) == 0 {
 		config.Founders = idsOf(c.oracle.founders)
@@ -157,6 +161,9 @@ func (c *cluster) restart(i model.Host, losesData, inDaemon bool) {
 			return
 		}
 		h.disk = Stored{}
+		h.witnessed = nil
+	} else {
+		c.witness(i)
 	}
 	if !inDaemon {
 		h.endpoint = endpoint{}

@@ -20,18 +20,25 @@ type image struct {
 	last      position
 	committed uint64
 	counts    bool
+	doubt     bool
+}
+
+func imageOf(last position, h Head) image {
+	return image{last: last, committed: h.Committed, counts: h.Counts, doubt: h.InDoubt()}
 }
 
 func (m image) String() string {
 	text := fmt.Sprintf("a log up to entry %d of epoch %d, committed up to %d", m.last.index, m.last.epoch, m.committed)
-	if !m.counts {
+	if m.doubt {
+		text += ", in doubt"
+	} else if !m.counts {
 		text += ", not counting"
 	}
 	return text
 }
 
 func memoryImage(core *Core) image {
-	return image{last: core.ledger.log.last(), committed: core.ledger.Committed, counts: core.ledger.Counts}
+	return imageOf(core.ledger.log.last(), core.ledger.Head)
 }
 
 // diskImage returns the memory's image for a replica without a disk, whose restart counts as the loss of one.
@@ -44,18 +51,29 @@ func (h *host) diskImage() image {
 	if len(d.Log) > 0 {
 		last.epoch = d.Log[len(d.Log)-1].Epoch
 	}
-	return image{last: last, committed: max(d.Committed, d.Snapshot.Index), counts: d.Counts}
+	disk := imageOf(last, d.Head)
+	disk.committed = max(d.Committed, d.Snapshot.Index)
+	return disk
 }
 
 type factKind uint8
 
 const (
-	factMemory  factKind = iota // the host has begun an exchange, or its memory has a new image
-	factOrder                   // an entry has got its index; with voters, it is a change
-	factDurable                 // the host has sent Durable for an index while its disk had the image
+	factMemory   factKind = iota // the host has begun an exchange, or its memory has a new image
+	factOrder                    // an entry has got its index; with voters, it is a change
+	factDurable                  // the host has sent Durable for an index while its disk had the image
+	factSighting                 // the host remembers the image's last entry of the only one of voters; the zero position means none
+
+	// The other kinds are restarts.
+
 	factCrash
 	factLoseDisk
+	factTear   // in doubt
+	factDamage // in doubt, with the image
+	factRevert // with the image
 )
+
+func (k factKind) isRestart() bool { return k >= factCrash }
 
 // A fact is something that has happened at a host.
 type fact struct {
@@ -72,15 +90,16 @@ type fact struct {
 type trace struct {
 	empty  *model.Log
 	facts  []fact
-	latest [model.MaxHosts]fact // each host's last factMemory or restart
-	onDisk [model.MaxHosts]int  // place of each host's last fact that has reached the disk, or of its restart
+	latest [model.MaxHosts]fact                     // each host's last factMemory or restart
+	onDisk [model.MaxHosts]int                      // place of each host's last fact that has reached the disk, or of its restart
+	seen   [model.MaxHosts][model.MaxHosts]position // each witness's last factSighting of each voter
 }
 
 func (t *trace) add(f fact) {
-	switch f.kind {
-	case factMemory:
+	switch {
+	case f.kind == factMemory:
 		t.latest[f.host] = f
-	case factCrash, factLoseDisk:
+	case f.kind.isRestart():
 		t.latest[f.host] = f
 		t.onDisk[f.host] = len(t.facts)
 	}
@@ -90,6 +109,15 @@ func (t *trace) add(f fact) {
 func (t *trace) noteMemory(i model.Host, exchange exchangeName, memory image) {
 	if f := (fact{kind: factMemory, host: i, image: memory, exchange: exchange}); f != t.latest[i] {
 		t.add(f)
+	}
+}
+
+func (t *trace) noteSightings(witness model.Host, list sightings) {
+	for voter := range model.FirstHosts(model.MaxHosts).All {
+		if seen := list.of(idOf(voter)); seen != t.seen[witness][voter] {
+			t.seen[witness][voter] = seen
+			t.add(fact{kind: factSighting, host: witness, voters: model.Hosts(0).With(voter), image: image{last: seen}})
+		}
 	}
 }
 
@@ -118,14 +146,14 @@ func (t *trace) periods(epochs []openedEpoch) []int {
 	var current [model.MaxHosts]int
 	for k := range t.facts {
 		f := &t.facts[k]
-		switch f.kind {
-		case factMemory:
+		switch {
+		case f.kind == factMemory:
 			for n := current[f.host] / 2; n < len(epochs); n++ {
 				if epochs[n].name == f.exchange {
 					current[f.host] = 2 * (n + 1)
 				}
 			}
-		case factCrash, factLoseDisk:
+		case f.kind.isRestart():
 			current[f.host] |= 1
 		}
 		periods[k] = current[f.host]
@@ -171,7 +199,8 @@ func (m *mirror) data(i model.Host, from image) model.Data {
 	if log == nil || int(from.last.index) > log.Len() {
 		violate("drift", "%v has %v, while the model has ordered only %v", i, from, m.Epoch.Log)
 	}
-	return model.Data{Log: log.UpTo(int(from.last.index)), Committed: int(from.committed), Counts: from.counts || m.founders.Has(i)}
+	counts := from.counts || m.founders.Has(i) && !from.doubt
+	return model.Data{Log: log.UpTo(int(from.last.index)), Committed: int(from.committed), Counts: counts, Doubt: from.doubt}
 }
 
 // open requires that the model opens an epoch with the same States and Promises, and on the same base.
@@ -181,7 +210,7 @@ func (m *mirror) open(e *openedEpoch) {
 		s := &e.states[k]
 		i := hostOf(s.from)
 		senders = senders.With(i)
-		if told := m.data(i, image{s.last, s.Committed, s.Counts}); told != m.Memory[i] {
+		if told := m.data(i, imageOf(s.last, s.Head)); told != m.Memory[i] {
 			violate("drift", "the State of %v for epoch %d says %v, but in the model it has %v", i, e.number, told, m.Memory[i])
 		}
 	}
@@ -222,6 +251,29 @@ func (m *mirror) repeat(f *fact) {
 	case factLoseDisk:
 		m.LoseDisk(i)
 		m.founders = m.founders.Without(i)
+	case factSighting:
+		for voter := range f.voters.All {
+			m.witness(i, voter, f.image.last)
+		}
+	case factTear:
+		m.Tear(i, m.Disk[i])
+	case factDamage:
+		m.Tear(i, m.data(i, f.image))
+	case factRevert:
+		m.Revert(i, m.data(i, f.image))
+	}
+}
+
+// witness requires that a replica remembers only what the model lets it see.
+func (m *mirror) witness(i, voter model.Host, seen position) {
+	if seen == (position{}) {
+		m.Forget(i, voter)
+		return
+	}
+	allowed := m.Witness(i, voter, int(seen.index))
+	if !allowed || endOf(m.Sighting(i, voter)) != seen {
+		violate("drift", "%v has seen entry %d of epoch %d at %v, whose disk has %v in the model, while %v is committed",
+			i, seen.index, seen.epoch, voter, m.Disk[voter], m.Committed)
 	}
 }
 
@@ -257,7 +309,8 @@ func (m *mirror) reach(i model.Host, goal model.Data) {
 func (m *mirror) stepToward(i model.Host, goal model.Data) bool {
 	now := m.Memory[i]
 	adopts := goal.Counts && goal.Log.Epoch() == m.Epoch.Log.Epoch()
-	return adopts && m.Adopt(i) ||
+	return goal.Doubt && m.Doubt(i) ||
+		adopts && m.Adopt(i) ||
 		now.Log.Len() < goal.Log.Len() && m.Append(i) ||
 		now.Committed < goal.Committed && m.CatchUp(i, now.Committed+1)
 }
@@ -268,8 +321,9 @@ func (m *mirror) compareExchanges(c *cluster) {
 	for senders := range c.all().Subsets {
 		list = list[:0]
 		for i := range senders.All {
-			l := &c.hosts[i].core.ledger
-			s := state{from: idOf(i), Head: l.Head, last: l.log.last(), sets: l.log.sets}
+			core := c.hosts[i].core
+			l := &core.ledger
+			s := state{from: idOf(i), Head: l.Head, last: l.log.last(), sets: l.log.sets, sightings: core.exchange.sightings}
 			s.Counts = m.Memory[i].Counts
 			list = append(list, s)
 		}

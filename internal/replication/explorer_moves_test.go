@@ -37,6 +37,10 @@ const (
 	actCrash
 	actCrashInDaemon
 	actLoseDisk
+	actTear
+	actCopyDisk
+	actDamage
+	actRevert
 	actSnapshot
 	actTimeOut
 	actHeal
@@ -58,6 +62,10 @@ var actTexts = [...]string{
 	actCrash:               "%[1]v restart",
 	actCrashInDaemon:       "%[1]v restart while their daemons go on",
 	actLoseDisk:            "%[1]v lose their disks, as far as the service can spare them",
+	actTear:                "%[1]v restart with a torn write",
+	actCopyDisk:            "The disk of %[2]v is copied",
+	actDamage:              "%.0[1]sThe owner of the copy restarts with it, in doubt",
+	actRevert:              "%.0[1]sThe owner of the copy restarts with it, if all others have seen it further",
 	actSnapshot:            "%[1]v take snapshots",
 	actTimeOut:             "%[1]v reach their next deadline",
 	actHeal:                "%[1]v are connected, and each gets a command and a read",
@@ -157,6 +165,14 @@ func (c *cluster) play(m *move, observe observer) {
 		for i := range m.hosts.All {
 			c.restart(i, m.act == actLoseDisk || c.memory, m.act == actCrashInDaemon)
 		}
+	case actTear:
+		for i := range m.hosts.All {
+			c.tear(i)
+		}
+	case actCopyDisk:
+		c.copyDisk(m.at)
+	case actDamage, actRevert:
+		c.putBack(m.act == actDamage)
 	case actSnapshot:
 		for i := range m.hosts.All {
 			c.snapshot(i)

@@ -164,6 +164,7 @@ func (o *oracle) onMemory(core *Core) {
 	for len(o.committed) < len(known) {
 		o.commit(core, known[:len(o.committed)+1])
 	}
+	o.trace.noteSightings(i, core.exchange.sightings)
 	o.trace.noteMemory(i, core.exchange.name, memoryImage(core))
 }
 
@@ -233,7 +234,7 @@ func (o *oracle) onMessage(h *host, m *Message) {
 	switch messageKind(m.Head[0]) {
 	case promiseMessage:
 		epoch := r.promise().epoch
-		onDisk := h.core.Memory || h.disk.Counts && h.disk.Promised >= epoch
+		onDisk := h.core.Memory || h.disk.Promised >= epoch
 		if !onDisk || epoch <= o.promised[i] {
 			violate("promise", "%v promises epoch %d after %d, and its disk has %+v", i, epoch, o.promised[i], h.disk.Head)
 		}
@@ -292,23 +293,31 @@ func (r *openRead) check(h *host, index uint64) {
 }
 
 // suffice reports whether the service must work with these hosts. Those that have kept their data must be a majority of
-// the voters that have committed the last entry, and of all that may follow them (rules 15 and 16).
+// the voters that have committed the last entry, and of all that may follow them (rules 15 and 16). Those in doubt count
+// where all voters are present (rule 5).
 func (c *cluster) suffice(hosts model.Hosts) bool {
 	o := &c.oracle
 	if len(o.committed) == 0 {
 		return hosts == c.all()
 	}
+	var counting, inDoubt model.Hosts
 	for i := range hosts.All {
-		if !c.hosts[i].diskImage().counts {
-			hosts = hosts.Without(i)
+		h := &c.hosts[i]
+		if disk := h.diskImage(); disk.doubt || h.core.ledger.InDoubt() && disk.counts || c.mayBeExposed(i) {
+			inDoubt = inDoubt.With(i)
+		} else if disk.counts {
+			counting = counting.With(i)
 		}
 	}
+	enough := func(voters model.Hosts) bool {
+		return counting.MajorityOf(voters) || voters&^hosts == 0 && (counting|inDoubt).MajorityOf(voters)
+	}
 	for _, p := range o.proposals {
-		if !hosts.MajorityOf(hostsOf(p.voters())) {
+		if !enough(hostsOf(p.voters())) {
 			return false
 		}
 	}
-	return hosts.MajorityOf(o.votersAfter(o.committed[:len(o.committed)-1])) && hosts.MajorityOf(o.votersAfter(o.committed))
+	return enough(o.votersAfter(o.committed[:len(o.committed)-1])) && enough(o.votersAfter(o.committed))
 }
 
 // survivesLossOf reports whether the service must go on if a host loses its data. An empty replica that still has the

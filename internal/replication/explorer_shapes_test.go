@@ -105,7 +105,7 @@ func (c *cluster) hostTraits(i model.Host) traits {
 		with(superseded, x.prolonged, e.adopted, e.follows, l.Counts, len(l.log.sets) > 1).
 		with(len(e.fetched) > 0, fetchedAhead, e.fetch.coming.Index != 0, e.fetch.received.Index > l.Committed).
 		with(l.disk.tail.index < l.log.sets[0].index, l.disk.synced < l.disk.rewrite, l.disk.tail.index < committed).
-		with(len(h.reads) > 0, e.opening < committed)
+		with(len(h.reads) > 0, e.opening < committed, l.InDoubt(), c.copied.used && c.copied.owner == i)
 }
 
 // logTraits compares a log with the committed one, in four bits.
@@ -127,5 +127,6 @@ func (c *cluster) pairTraits(i, j model.Host) traits {
 		withOrder(a.log.last().epoch, b.log.last().epoch).
 		withOrder(a.Committed, b.Committed).
 		with(differ, a.log.last().index < b.log.last().index, lastChange <= b.Committed, a.disk.tail.epoch == a.log.last().epoch).
-		with(hostsOf(a.voters()).Has(j), c.oracle.votersAfter(c.oracle.committed).Has(j), b.Counts)
+		with(hostsOf(a.voters()).Has(j), c.oracle.votersAfter(c.oracle.committed).Has(j), b.Counts).
+		with(b.InDoubt(), c.copied.owner == j && c.copied.disk.Counts, c.copied.used)
 }

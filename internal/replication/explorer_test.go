@@ -13,19 +13,20 @@ import (
 // seen, and goes on from the rarest kinds. So the costs of rare steps add up instead of multiplying. It is not exhaustive.
 //
 // It runs three to five hosts, with disks or in memory. A move is one fault or request, and the events that follow: a partition,
-// a delay, a crash, a lost disk, a snapshot, or one of up to three changes of the voters. The search continues from states that
+// a delay, a crash, a lost disk, a torn write, a disk that loses synced writes, a snapshot, or one of up to three changes of the voters. The search continues from states that
 // have at most 20 entries and took at most 60 moves. It checks each commit, Promise and read, and that a connected majority
 // answers again. This command searches for longer than the tests do:
 //
 //	go test ./internal/replication -v -timeout 1h -run Explorer -explore 20m -explore-seed 100
 //
 // Neither the explorer nor the model checks deduplication, that simultaneous changes do not undo each other, the rules from
-// 17 on, mixed releases, or damaged disks. They can also miss a stall that a timeout ends.
+// 17 on other than 21 and 34, mixed releases, or losses at several disks. They can also miss a stall that a timeout ends.
 //
 // Its files are explorer_*_test.go:
 //
 //	cluster   the Cores, and their group, disks and machines
 //	moves     the faults and requests, and the order of events
+//	damage    disks that lose what they have synced
 //	oracle    what must hold for commits, messages, reads and progress
 //	drift     the comparison with package model
 //	search    the choice of states to go on from, and the report
@@ -50,6 +51,9 @@ type setup struct {
 
 var optionalActs = []act{actRead, actLoseDisk, actSnapshot, actTimeOut, actCall}
 
+// copyActs accompany the acts that put an earlier disk back. A lost disk is not among them: with it, two copies can be gone.
+var copyActs = []act{actCopyDisk, actRead, actSnapshot, actCall}
+
 var setups = []setup{
 	{name: "three", size: 3, minVoters: 1, maxChanges: 2, acts: []act{actRead}},
 	{name: "fixed", size: 3, minVoters: 2, acts: []act{actRead, actRead, actCall, actCall, actSnapshot, actWait, actWait}},
@@ -57,6 +61,9 @@ var setups = []setup{
 	{name: "five", size: 5, minVoters: 3, maxChanges: 2, acts: optionalActs},
 	{name: "tight", size: 3, minVoters: 2, maxChanges: 1, acts: append([]act{actBurst, actBurst}, optionalActs...), tight: true},
 	{name: "memory", size: 4, minVoters: 1, maxChanges: 3, acts: optionalActs, memory: true},
+	{name: "damaged", size: 3, minVoters: 2, maxChanges: 1, acts: append([]act{actDamage, actTear}, copyActs...)},
+	{name: "reverted", size: 3, minVoters: 2, maxChanges: 1, acts: append([]act{actRevert, actRevert, actTear}, copyActs...)},
+	{name: "doubts", size: 5, minVoters: 3, maxChanges: 2, acts: append([]act{actDamage, actRevert, actTear}, copyActs...)},
 }
 
 // These are the numbers of moves for each setup and seed.
