@@ -68,12 +68,10 @@ func TestCostsFollowTheBytesOfTheLogAndNotItsEntries(t *testing.T) {
 	const maxCalls = added / 100
 	costSoFar(t) // which may skip the test
 	young, old := costsAt(t, n), costsAt(t, n+added)
-	// A catch-up allocates 900 bytes for each entry. Entries that arrive while the disk is busy are joined into one
-	// write, whose list and buffer grow by append. That adds up to 500 bytes, depending on the scheduler.
 	for operation, limit := range map[string]cost{
 		"start":                   {reads: maxCalls, writes: 50, allocated: 400 * added},
 		"command":                 {reads: 20, writes: 20, allocated: 100_000},
-		"catch-up":                {reads: maxCalls, writes: maxCalls, allocated: 1500 * added},
+		"catch-up":                {reads: maxCalls, writes: maxCalls, allocated: 1200 * added},
 		"backup":                  {reads: maxCalls, writes: 50, allocated: 350 * added},
 		"backup of the directory": {reads: maxCalls, writes: 50, allocated: 350 * added},
 		"check":                   {reads: 20, writes: 20, allocated: 200 * added},
