@@ -108,19 +108,22 @@ func TestContainersAreTaggedRestrictedAndRequestCPU(t *testing.T) {
 	}
 }
 
-// Kubernetes refuses an update that adds claims, so they must be optional.
-func TestVolumesAreOfferedButNotImposed(t *testing.T) {
+// A rolling update can stop a majority, which a service in memory does not survive. Kubernetes refuses an update that adds
+// claims, so they must be there before the service is.
+func TestServiceKeepsItsDataOnAClaimedVolume(t *testing.T) {
 	text, err := os.ReadFile("kubernetes.yaml")
 	testenv.Must(t, err)
-	for want, m := range []*manifest{decode(t, text), read(t)} {
-		if got := len(m.set.Spec.VolumeClaimTemplates); got != want {
-			t.Errorf("%d claims, want %d", got, want)
-		}
-		for _, c := range m.set.Spec.Template.Spec.Containers {
-			mounts := slices.ContainsFunc(c.VolumeMounts, func(v core.VolumeMount) bool { return v.Name == "data" })
-			if mounts != (want > 0) {
-				t.Errorf("with %d claims, %s mounts %v", want, c.Name, c.VolumeMounts)
-			}
+	claims := decode(t, text).set.Spec.VolumeClaimTemplates
+	if len(claims) != 1 {
+		t.Fatalf("without its optional parts, the manifest has %d claims", len(claims))
+	}
+	containers := read(t).set.Spec.Template.Spec.Containers
+	kv := containers[1].Command
+	dir := kv[slices.Index(kv, "-data")+1]
+	for _, c := range containers { // The daemon's container takes the backups.
+		holdsDir := func(v core.VolumeMount) bool { return v.Name == claims[0].Name && filepath.Dir(dir) == v.MountPath }
+		if !slices.ContainsFunc(c.VolumeMounts, holdsDir) {
+			t.Errorf("%s mounts %v, and the service runs %q", c.Name, c.VolumeMounts, kv)
 		}
 	}
 }
