@@ -72,11 +72,12 @@ type cluster struct {
 	*evstest.Cluster
 	t       *testing.T
 	servers map[evs.ProcessorID]*server
+	version int // the highest that replicas offer; the tokens of version 0 count from 1
 }
 
 func run(t *testing.T, f func(c *cluster)) {
 	evstest.Run(t, func(t *testing.T, net *evstest.Cluster) {
-		c := &cluster{net, t, map[evs.ProcessorID]*server{}}
+		c := &cluster{Cluster: net, t: t, servers: map[evs.ProcessorID]*server{}}
 		for id := evs.ProcessorID(1); id <= 3; id++ {
 			c.start(id)
 		}
@@ -88,7 +89,8 @@ func run(t *testing.T, f func(c *cluster)) {
 // start starts a replica, or starts it again after a crash.
 func (c *cluster) start(id evs.ProcessorID) {
 	s := &server{state: &locks{}, timeout: 5 * time.Second}
-	r, err := replica.Open(c.t.Context(), c.Handle(id), s.state, replica.Options{Name: "lock", Voters: []evs.ProcessorID{1, 2, 3}})
+	o := replica.Options{Name: "lock", Voters: []evs.ProcessorID{1, 2, 3}, MaxVersion: c.version}
+	r, err := replica.Open(c.t.Context(), c.Handle(id), s.state, o)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -149,6 +151,29 @@ func TestLeaseAfterRestart(t *testing.T) {
 		c.want(http.StatusConflict, 0, 2, "/locks/y/acquire", `{"holder": "b", "ttl_ms": 30000, "wait_ms": 5000}`)
 		time.Sleep(5 * time.Second)
 		c.want(http.StatusOK, 3, 1, "/locks/y/acquire", `{"holder": "b", "ttl_ms": 30000}`) // 1 has seen all of the first lease
+	})
+}
+
+// Each new history begins at version 0, and gets its first request at once.
+func TestTokensGrowAcrossHistories(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.version = defaultVersion
+		var last uint64
+		for history := range 3 {
+			for _, s := range c.servers {
+				s.replica.Close()
+			}
+			for id := evs.ProcessorID(1); id <= 3; id++ {
+				c.start(id)
+			}
+			for i := range 5 {
+				status, r := c.post(1, fmt.Sprintf("/locks/%d/acquire", i), `{"holder": "a", "ttl_ms": 10000}`)
+				if status != http.StatusOK || r.Token <= last {
+					t.Fatalf("history %d: status %d, and token %d after %d", history, status, r.Token, last)
+				}
+				last = r.Token
+			}
+		}
 	})
 }
 
