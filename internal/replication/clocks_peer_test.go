@@ -131,3 +131,22 @@ func TestClocksThatAreSetBackCountWithoutAnOutage(t *testing.T) {
 		w.expectClocks(0, time.Hour, "processors 1 differ", 1)
 	})
 }
+
+func TestShortWaitOfHellosGivesNoOldTime(t *testing.T) {
+	playVersions(t, []int{1, 1, 1}, func(w *world) {
+		l := backlog{world: w}
+		for range 10 {
+			l.step(0)
+		}
+		for range 8 {
+			l.step(hour)
+		}
+		for _, m := range l.queue {
+			w.give(0, m.message)
+			w.run(nil)
+			early := time.Duration(w.judge.Time() - w.hosts[0].Core.Stamp())
+			w.expect(early >= 0 && early <= 2*time.Millisecond, "a command gets a time %v before its call", early)
+		}
+		w.expect(len(l.queue) > 0, "no Hello has waited")
+	})
+}
