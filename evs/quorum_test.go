@@ -14,28 +14,21 @@ import (
 )
 
 // A program makes changes only while its configuration is quorate. One processor of three is not enough.
-func ExampleHandle_Quorum() {
-	ctx := context.Background()
+func ExampleQuorum() {
 	peers := []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:7641"), netip.MustParseAddrPort("127.0.0.1:7642")}
 	p, h, _ := member(evs.Config{ID: 1, Expect: evs.Expected{IDs: []evs.ProcessorID{1, 2, 3}},
 		Bind: peers[0], Peers: peers}, evs.GroupNamed("orders"))
 	defer p.Close()
-	for e, err := range h.Events(ctx) {
+	for e, err := range h.Events(context.Background()) {
 		if err != nil {
 			log.Fatal(err)
 		}
-		if e.Kind != evs.Regular {
-			continue
+		if e.Kind == evs.Regular {
+			fmt.Println("members:", e.Config.Members, "may change:", e.Config.Quorate)
+			break
 		}
-		q, err := h.Quorum(ctx)
-		if err != nil {
-			log.Fatal(err)
-		}
-		mayChange := q.Quorate && q.Config == e.Config.ID
-		fmt.Printf("%d of %d votes, may change: %v\n", q.Votes, q.Needed, mayChange)
-		break
 	}
-	// Output: 1 of 2 votes, may change: false
+	// Output: members: [1] may change: false
 }
 
 // startExpecting starts a processor that expects ids.
@@ -62,7 +55,7 @@ func TestQuorumCountsExpectedMembers(t *testing.T) {
 			t.Helper()
 			time.Sleep(3 * time.Second)
 			for i, p := range all {
-				want := evs.Quorum{Config: p.Configuration().ID, Quorate: votes[i] >= 2, Votes: votes[i], Needed: 2}
+				want := evs.Quorum{Config: p.Configuration().ID, Quorate: votes[i] >= 2, Votes: votes[i], Needed: 2, Total: 3}
 				if got, err := p.Quorum(); got != want || err != nil {
 					t.Errorf("processor %d: got %+v, %v; want %+v", i+1, got, err, want)
 				}
@@ -71,6 +64,38 @@ func TestQuorumCountsExpectedMembers(t *testing.T) {
 		check(3, 3, 3)
 		c.Partition(3, 4)
 		check(2, 2, 1)
+	})
+}
+
+// Handle.Quorum answers for the present, so only the events tell a late reader that it was alone.
+func TestLateReaderKnowsTheQuorumOfEachEvent(t *testing.T) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
+		var p *evs.Processor
+		for id := range evs.ProcessorID(3) {
+			p = startExpecting(t, c, id+1, false, 1, 2, 3)
+		}
+		time.Sleep(3 * time.Second)
+		h, err := p.Handle(evs.HandleOptions{})
+		must(t, err)
+		c.Partition(3)
+		time.Sleep(3 * time.Second)
+		c.Heal()
+		time.Sleep(3 * time.Second)
+		events := make([]evs.Event, 64)
+		n, err := h.Receive(t.Context(), events)
+		must(t, err)
+		var got []string
+		for _, e := range events[:n] {
+			if e.Config.Counted != (e.Kind == evs.Regular) || e.Config.Quorate && !e.Config.Counted {
+				t.Errorf("%+v", e.Config)
+			}
+			if e.Kind == evs.Regular {
+				got = append(got, fmt.Sprint(e.Config.Members, e.Config.Quorate))
+			}
+		}
+		if want := []string{"[1 2 3] true", "[3] false", "[1 2 3] true"}; !slices.Equal(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
 	})
 }
 

@@ -21,5 +21,5 @@ func (s *Service) Quorum() (evs.Quorum, error) {
 	if r.Quorate { // the tie breaker, or the device of another host, has made it quorate
 		r.Needed = min(r.Needed, r.Votes)
 	}
-	return evs.Quorum{Config: present, Quorate: r.Quorate, Votes: int(r.Votes), Needed: int(r.Needed)}, nil
+	return evs.Quorum{Config: present, Quorate: r.Quorate, Votes: int(r.Votes), Needed: int(r.Needed), Total: int(r.Highest)}, nil
 }

@@ -48,6 +48,7 @@ type Change struct {
 	Configuration daemon.Configuration `json:"configuration"` // the new configuration; a transitional one has the members that go on together
 	Left          []evs.Member         `json:"left"`          // members of the previous regular configuration that are not in the new one
 	Joined        []evs.Member         `json:"joined"`        // members that were not with this processor in its last configuration; empty if transitional
+	Quorate       *bool                `json:"quorate"`       // whether the configuration has the quorum; null if transitional, or if the daemon cannot tell
 }
 
 // GroupChange tells which programs have joined or left a group.
@@ -67,11 +68,15 @@ func RecordOf(e *evs.Event, now time.Time) Record {
 	if e.Kind != evs.Deliver {
 		c := e.Config
 		list := func(members []evs.Member) []evs.Member { return append([]evs.Member{}, members...) } // never null in JSON
+		var quorate *bool
+		if c.Counted {
+			quorate = new(c.Quorate)
+		}
 		return Record{Event: e.Kind.String(), Time: now, Change: &Change{
 			Configuration: daemon.Configuration{
 				Epoch: c.ID.Epoch, Representative: evs.Member{ID: c.ID.Rep, Incarnation: c.ID.RepIncarnation}, Members: list(c.Members),
 			},
-			Left: list(c.Left), Joined: list(c.Joined),
+			Left: list(c.Left), Joined: list(c.Joined), Quorate: quorate,
 		}}
 	}
 	m := &Message{
