@@ -19,7 +19,7 @@ type condition func(w *world) func() bool
 
 // parse parses
 //
-//	IDS delivered LABEL, IDS in {1,2}, IDS together, IDS down, IDS told KIND,
+//	IDS delivered LABEL, IDS in {1,2}, IDS together, IDS down, IDS quorate, IDS told KIND,
 //	IDS uses NETWORKS, IDS blames NETWORK to ID, IDS counts QUANTITY RANGE,
 //	IDS sent KIND|FRAME [N], IDS received KIND|FRAME [N],
 //	not CONDITION, CONDITION and CONDITION
@@ -58,6 +58,8 @@ func (p *parser) condition() condition {
 		}
 	case "down":
 		return forAll(ids, func(n *node) bool { return !n.up })
+	case "quorate":
+		return forAll(ids, func(n *node) bool { return n.up && n.config != nil && n.config.Quorate })
 	case "uses":
 		var want networkList
 		want.parse(p)

@@ -1,0 +1,10 @@
+package sim
+
+import "testing"
+
+// TestWorldsWithDifferingVoters runs more of these worlds than the ordinary search draws.
+func TestWorldsWithDifferingVoters(t *testing.T) {
+	for i := range uint64(seedCount(10)) {
+		search(t, Search{First: (*firstSeed+i)*50 + 36, Seeds: 1})
+	}
+}
