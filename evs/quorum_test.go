@@ -99,6 +99,25 @@ func TestLateReaderKnowsTheQuorumOfEachEvent(t *testing.T) {
 	})
 }
 
+// A lone processor without peers forms its configuration in its first step.
+func TestFirstEventCountsWhatWasExpectedBeforeStart(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		p, err := evs.New(withNetwork(t, evs.Config{ID: 1, Expect: evs.Expected{Count: 1}}))
+		must(t, err)
+		defer p.Close()
+		h, err := p.Handle(evs.HandleOptions{})
+		must(t, err)
+		must(t, p.SetExpected(evs.Expected{Count: 3}))
+		must(t, p.Start(t.Context()))
+		events := make([]evs.Event, 1)
+		_, err = h.Receive(t.Context(), events)
+		must(t, err)
+		if c := events[0].Config; !c.Counted || c.Quorate {
+			t.Errorf("%+v", c)
+		}
+	})
+}
+
 func TestQuorumInServe(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := evs.Config{ID: 1, FailureTimeout: failureTimeout(t, time.Minute)} // a stalled processor is not quorate

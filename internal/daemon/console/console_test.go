@@ -79,11 +79,20 @@ func TestRecordOfMessage(t *testing.T) {
 	}
 }
 
+func TestRecordTellsAKnownQuorum(t *testing.T) {
+	for want, c := range map[string]evs.ConfigChange{"null": {}, "false": {Counted: true}, "true": {Counted: true, Quorate: true}} {
+		b, err := json.Marshal(RecordOf(&evs.Event{Kind: evs.Regular, Config: &c}, time.Unix(0, 0)))
+		if err != nil || !strings.Contains(string(b), `"quorate":`+want) {
+			t.Errorf("%s, %v; want %s", b, err, want)
+		}
+	}
+}
+
 func TestRecordOfConfiguration(t *testing.T) {
 	c := &evs.ConfigChange{Kind: evs.Transitional, ID: evs.ConfigID{Epoch: 7, Rep: 1, RepIncarnation: 9}, Members: []evs.Member{{ID: 1, Incarnation: 9}}, Left: []evs.Member{{ID: 2, Incarnation: 8}}}
 	e := evs.Event{Kind: evs.Transitional, Config: c}
 	b, err := json.Marshal(RecordOf(&e, time.Unix(0, 0).UTC()))
-	want := `{"event":"transitional","time":"1970-01-01T00:00:00Z","configuration":{"epoch":7,"representative":{"id":1,"incarnation":9},"members":[{"id":1,"incarnation":9}]},"left":[{"id":2,"incarnation":8}],"joined":[]}`
+	want := `{"event":"transitional","time":"1970-01-01T00:00:00Z","configuration":{"epoch":7,"representative":{"id":1,"incarnation":9},"members":[{"id":1,"incarnation":9}]},"left":[{"id":2,"incarnation":8}],"joined":[],"quorate":null}`
 	if err != nil || string(b) != want {
 		t.Errorf("%s, want %s", b, want)
 	}
