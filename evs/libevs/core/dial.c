@@ -86,6 +86,8 @@ cs_error_t dial(struct connection *c, const char *path)
 		error_set(c, "%s: the path of a socket has 1 to %zu bytes", path, sizeof a.sun_path - 1);
 		return CS_ERR_INVALID_PARAM;
 	}
+	_Static_assert(sizeof c->path == sizeof a.sun_path, "every valid path fits");
+	strcpy(c->path, path);
 	c->request_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
 	if (c->request_fd < 0) {
 		int error = errno;

@@ -1,5 +1,17 @@
 #include "requester.h"
 
+#include <time.h>
+
+bool requester_lock_within(struct requester *r, unsigned timeout_ms)
+{
+	struct timespec end;
+	clock_gettime(CLOCK_REALTIME, &end); /* musl has no wait by the monotonic clock */
+	int64_t ns = end.tv_nsec + (int64_t)timeout_ms * 1000000;
+	end.tv_sec += (time_t)(ns / 1000000000);
+	end.tv_nsec = (long)(ns % 1000000000);
+	return pthread_mutex_timedlock(&r->lock, &end) == 0;
+}
+
 static cs_error_t wait_answer(struct sender *s, int64_t deadline, struct answer *a)
 {
 	cs_error_t err;

@@ -9,6 +9,9 @@ struct requester {
 	pthread_mutex_t lock; /* held by the caller, so that one request is outstanding at a time */
 };
 
+/* requester_lock_within takes r->lock. It returns false if another thread's request keeps it for the whole time. */
+bool requester_lock_within(struct requester *r, unsigned timeout_ms);
+
 /*
  * requester_call sends a request and waits for its answer, whose body is valid while the caller
  * holds r->lock. CS_ERR_TRY_AGAIN means that nothing was sent, CS_ERR_TIMEOUT that there is no

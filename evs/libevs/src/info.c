@@ -5,44 +5,6 @@ EXPORT cs_error_t evs_fd_get(evs_handle_t handle, int *fd) { return handle_fd(ha
 EXPORT cs_error_t evs_context_get(evs_handle_t handle, void **context) { return handle_context(handle, context); }
 EXPORT cs_error_t evs_context_set(evs_handle_t handle, void *context) { return handle_set_context(handle, context); }
 
-/* copy_members copies the ids from the answer, which is a regular configuration. */
-static cs_error_t copy_members(const struct answer *a, unsigned int *list, size_t *cnt)
-{
-	if (a->body_len < IPC_CHANGE_BYTES)
-		return CS_ERR_LIBRARY;
-	size_t n = get32(a->body + IPC_CONFIG_CHANGE_MEMBERS_AT);
-	if (n > (a->body_len - IPC_CHANGE_BYTES) / IPC_MEMBER_BYTES)
-		return CS_ERR_LIBRARY;
-	if (list != NULL && n > *cnt)
-		n = *cnt;
-	*cnt = n;
-	for (size_t i = 0; list != NULL && i < n; i++)
-		list[i] = get32(a->body + IPC_CHANGE_BYTES + i * IPC_MEMBER_BYTES + IPC_MEMBER_ID_AT);
-	return CS_OK;
-}
-
-EXPORT cs_error_t evs_membership_get(evs_handle_t handle, unsigned int *local_nodeid,
-				     unsigned int *member_list, size_t *member_list_entries)
-{
-	struct call c;
-	if (!call_begin(&c, handle))
-		return CS_ERR_BAD_HANDLE;
-	struct sending s = {.request = {.op = IPC_OP_MEMBERS}};
-	struct answer a;
-	cs_error_t err = CS_ERR_INVALID_PARAM;
-	if (member_list_entries != NULL) {
-		pthread_mutex_lock(&c.client->requester.lock);
-		err = requester_call(&c.client->requester, &s, c.client->conn.timeout_ms, &a);
-		if (err == CS_OK)
-			err = copy_members(&a, member_list, member_list_entries);
-		pthread_mutex_unlock(&c.client->requester.lock);
-	}
-	if (err == CS_OK && local_nodeid != NULL)
-		*local_nodeid = c.client->conn.welcome.processor;
-	call_end(&c);
-	return err == CS_ERR_TIMEOUT ? CS_ERR_TRY_AGAIN : err;
-}
-
 EXPORT cs_error_t evs_x_flush(evs_handle_t handle, unsigned int timeout_ms)
 {
 	struct call c;

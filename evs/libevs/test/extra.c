@@ -316,7 +316,7 @@ static void more(void)
 		snprintf(text, sizeof text, "n %d", i);
 		IS(strcmp(l.e[i + 1].text, text), 0);
 	}
-	/* Messages with EVS_X_MORE are sent with the next call. */
+	/* A message with EVS_X_MORE needs no later one. */
 	OK(evs_x_mcast(h, EVS_TYPE_AGREED, EVS_X_JOINED | EVS_X_MORE, NULL, 0, &iov, 1, NULL));
 	OK(evs_x_flush(h, 0));
 	want(h, &l, 302);
