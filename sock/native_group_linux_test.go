@@ -58,7 +58,7 @@ func TestIPv6GroupIsReceivedOnlyFromItsInterface(t *testing.T) {
 	}
 	plug(t, l, "near", 1)
 	plug(t, l, "far", 2)
-	sockets := []*Socket{open(h, "near", false), open(h, "near", true)}
+	sockets := []*Socket{open(h, "near", false), open(h, "near", true), openAt(t, h, Config{Kind: Portable, Group: siteGroup, Interface: "near"})}
 	farReceiver, farSender := open(h, "far", false), open(other, "far", false)
 	stalled := openAt(t, h, Config{Group: siteGroup, Interface: "far", ReceiveBufferBytes: 64 << 10})
 	wantOnlyNear := func() {
@@ -87,6 +87,31 @@ func TestIPv6GroupIsReceivedOnlyFromItsInterface(t *testing.T) {
 		withoutNetRaw(t, h, func() { must(t, s.Rejoin()) })
 	}
 	wantOnlyNear()
+}
+
+// A processor without a key joins its group on loopback, and must not be reachable from the network.
+func TestGroupSocketGetsNoUnicast(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	h := &l.Hosts[0]
+	stranger := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+	witness := openAt(t, h, Config{Interface: lab.Interface})
+	for i, kind := range []Kind{Native, Portable} {
+		c := Config{Kind: kind, Group: netip.AddrPortFrom(netip.MustParseAddr("239.192.7.9"), uint16(7400+i)), Interface: "lo"}
+		s, member := openAt(t, h, c), openAt(t, h, c)
+		for range 20 { // The kernel chooses one of the sockets that share the port.
+			other := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+			mustSend(t, other, batchOf(netip.AddrPortFrom(h.IPv4, c.Group.Port()), run(1, 100, 0)...))
+		}
+		transfer(t, stranger, witness, run(1, 100, 0))
+		for from, to := range map[*Socket]*Socket{s: member, member: s} {
+			for _, a := range pass(t, from, 0, everyone, to, fmt.Sprint("from ", from.Local())) {
+				if a.from.Addr() == stranger.Local().Addr() {
+					t.Errorf("a %v socket has received from %v", kind, a.from)
+				}
+			}
+		}
+	}
 }
 
 func TestIPv6GroupOfAnyScopeFollowsANewInterface(t *testing.T) {
