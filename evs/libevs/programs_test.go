@@ -88,6 +88,23 @@ func TestDynamic(t *testing.T) {
 	}, plain, clang)
 }
 
+func TestExitLeavesTheHandleOfAConstructorOpen(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	plain.program(t, "test/dynamic.c") // builds the library
+	dir := t.TempDir()
+	for _, step := range [][]string{
+		{"libopener.so", "-shared", "-DOPENER", "-levs"}, {"libmiddle.so", "-shared", "-DMIDDLE", "-lopener"}, {"program", "-lmiddle"},
+	} {
+		flags := []string{"-fPIC", "-Iinclude", "test/constructor.c", "-L" + dir, "-L" + plain.dir(), "-Wl,-rpath," + dir + ":" + plain.dir()}
+		flags = append(append(flags, "-o", filepath.Join(dir, step[0])), step[1:]...)
+		if out, err := exec.Command("cc", flags...).CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	run(t, serve(t, daemon.Policy{}), filepath.Join(dir, "program"))
+}
+
 func TestValgrindFindsNoErrors(t *testing.T) {
 	testenv.NotShort(t)
 	testenv.NeedCommand(t, "valgrind")
