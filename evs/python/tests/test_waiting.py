@@ -6,7 +6,6 @@ import asyncio
 import cProfile
 import signal
 import struct
-import threading
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from unittest.mock import patch
@@ -84,16 +83,15 @@ class Cancellation(Case):
         self.start_daemon()
         asyncio.run(main())
 
-    async def cancel_with_unwritten_messages(self) -> list[bytes]:
-        """Sends to a paused daemon until all buffers are full, and returns the messages."""
+    async def cancel_beside_a_full_socket(self) -> list[bytes]:
+        """Sends to a paused daemon until the socket is full, and returns the messages."""
         sent: list[bytes] = []
 
         async def job(connection: aio.Connection) -> None:
             async with connection:
-                await connection.flush()
+                await connection.send("g", b"cancelled")
 
         connection = await aio.Connection(self.path, timeout=LONG)
-        await connection.join("g")
         self.pause_daemon()
         with suppress(DeadlineError):
             while True:
@@ -102,24 +100,14 @@ class Cancellation(Case):
         await self.assert_cancellable(job(connection))
         return sent
 
-    def test_messages_of_a_cancelled_task_are_written_after_its_event_loop_has_ended(self) -> None:
+    def test_messages_of_a_cancelled_task_arrive_after_its_event_loop_has_ended(self) -> None:
         self.start_daemon()
         with Connection(self.path, timeout=LONG) as receiver:
             receiver.receive()
             receiver.join("g")
-            sent = asyncio.run(self.cancel_with_unwritten_messages())
+            sent = asyncio.run(self.cancel_beside_a_full_socket())
             self.daemon.send_signal(signal.SIGCONT)
             self.assertTrue([receiver.receive(timeout=LONG).data for _ in sent] == sent)
-
-    def test_messages_of_a_cancelled_task_that_cannot_be_written_cause_a_warning(self) -> None:
-        self.start_daemon()
-        before = set(threading.enumerate())
-        with self.assertLogs("stampede") as logs:
-            asyncio.run(self.cancel_with_unwritten_messages())
-            self.daemon.kill()
-            for thread in set(threading.enumerate()) - before:
-                thread.join()
-        self.assertIn("could not be written", logs.output[0])
 
 
 class FullWindow(Case):
