@@ -56,15 +56,11 @@ func claimsIn(host int, log string) (all []logged) {
 // readClaims returns the claims in the logs of all hosts. It skips the lives of an older version.
 func (c *cluster) readClaims() (all []logged, err error) {
 	for _, h := range c.hosts[1:] {
-		for i, trace := range h.traces {
+		for i := range h.traces {
 			if c.runsOlder(h, i) {
 				continue
 			}
-			suffix := ".log"
-			if c.o.Daemon {
-				suffix = "-daemon.log"
-			}
-			log, err := os.ReadFile(strings.TrimSuffix(trace, filepath.Ext(trace)) + suffix)
+			log, err := os.ReadFile(c.logFile(h, i))
 			if err != nil {
 				return nil, err
 			}
@@ -72,6 +68,15 @@ func (c *cluster) readClaims() (all []logged, err error) {
 		}
 	}
 	return all, nil
+}
+
+// logFile returns the path of the processor's log for a life of a host, counted from 0.
+func (c *cluster) logFile(h *host, life int) string {
+	base := strings.TrimSuffix(h.traces[life], filepath.Ext(h.traces[life]))
+	if c.o.Daemon {
+		return base + "-daemon.log"
+	}
+	return base + ".log"
 }
 
 // judgeClaims returns an error if there is a false diagnosis among the claims.

@@ -52,6 +52,9 @@ func (r *Result) Print(w io.Writer) error {
 	case r.Calls != nil:
 		fmt.Fprintln(w, "outside: no clients, because the older program ran until the end")
 	}
+	if r.Stops > 0 {
+		fmt.Fprintf(w, "orderly stops that have lost no successful send: %d\n", r.Stops)
+	}
 	if r.Excused > 0 {
 		fmt.Fprintf(w, "configuration events that are not held against the links, because the machine had stopped a process: %d\n", r.Excused)
 	}

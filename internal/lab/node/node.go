@@ -298,20 +298,29 @@ func (n *node) send(ctx context.Context) error {
 		if err := n.record.send(next, g); err != nil {
 			return err
 		}
-		var number uint64
-		err := retry(ctx, func() (err error) {
-			number, err = n.h.McastConfirmed(ctx, g, []evs.Group{n.group}, payload)
-			return err
-		})
-		if err != nil {
+		if err := retry(ctx, func() error { return n.sendOne(ctx, g, payload, next) }); err != nil {
 			return fmt.Errorf("node: %w", err)
-		}
-		if _, ok := countOf(payload, number); !ok {
-			return fmt.Errorf("node: message %d was recorded as number %d: does another program send?", number, next)
 		}
 		n.sent = next
 	}
 	return nil
+}
+
+// confirmEvery is how often a send waits for the daemon's confirmation, so that a daemon that hangs shows in the trace.
+// The others do not, like those of most programs, so the lab can see whether they survive a stop.
+const confirmEvery = 8
+
+// sendOne sends the message with a count. One that has no room for its count is always confirmed, to check its number.
+func (n *node) sendOne(ctx context.Context, g evs.Guarantee, payload []byte, count uint64) error {
+	groups := []evs.Group{n.group}
+	if len(payload) >= countBytes && count%confirmEvery != 0 {
+		return n.h.McastGroups(ctx, g, groups, payload)
+	}
+	number, err := n.h.McastConfirmed(ctx, g, groups, payload)
+	if _, ok := countOf(payload, number); err == nil && !ok {
+		return fmt.Errorf("message %d was recorded as number %d: does another program send?", number, count)
+	}
+	return err
 }
 
 // retry repeats a call that would wait for the handle's own events. The receiving
