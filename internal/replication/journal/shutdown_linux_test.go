@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 	"unsafe"
@@ -56,9 +58,9 @@ func (v *volume) shutDown() {
 	}
 }
 
-// writeUntilError writes records without a pause, and returns how many are acknowledged. It closes warm when the log is in
+// writeUntilError writes records without a pause, and counts those that are acknowledged. It closes warm when the log is in
 // its steady state. With reuse, a snapshot replaces each full file, and the steady state begins in a spare.
-func writeUntilError(j *Journal, recordBytes int, reuse bool, warm chan<- struct{}) (acknowledged uint64) {
+func writeUntilError(j *Journal, recordBytes int, reuse bool, warm chan<- struct{}, count *atomic.Uint64) {
 	const warmRecords = 20 // Then the average length decides about zeros as it does later.
 	body := make([]byte, recordBytes)
 	for i := range body {
@@ -70,14 +72,15 @@ func writeUntilError(j *Journal, recordBytes int, reuse bool, warm chan<- struct
 		}
 	}()
 	for {
+		acknowledged := count.Load()
 		head := replication.Head{Lineage: 7, Promised: 1, Counts: true, Committed: acknowledged}
 		entries := []replication.Entry{{Epoch: 1, Kind: replication.Commands, Body: body}}
 		if j.Write([]replication.Write{{Head: head, First: acknowledged + 1, Entries: entries}}) != nil {
-			return acknowledged
+			return
 		}
-		acknowledged++
+		acknowledged = count.Add(1)
 		if reuse && len(j.files) > 1 && compactAt(j, acknowledged) != nil {
-			return acknowledged
+			return
 		}
 		size, _ := j.current.Size()
 		inSpare := size >= fileBytes && j.offset < fileBytes/2
@@ -133,12 +136,16 @@ func (v *volume) failOnce(recordBytes int, reuse bool) (inDoubt bool) {
 	path := filepath.Join(v.dir, "replica")
 	j, _, err := Open(v.Context(), path, "service")
 	testenv.Must(v.T, err)
-	warm, result := make(chan struct{}), make(chan uint64, 1)
-	go func() { result <- writeUntilError(j, recordBytes, reuse, warm) }()
+	var count atomic.Uint64
+	var writer sync.WaitGroup
+	warm := make(chan struct{})
+	writer.Go(func() { writeUntilError(j, recordBytes, reuse, warm, &count) })
 	<-warm
 	time.Sleep(rand.N(10 * time.Millisecond))
+	// On ext4, a sync that overlaps the shutdown can succeed without its effect. A machine without power answers nobody.
+	acknowledged := count.Load()
 	v.shutDown()
-	acknowledged := <-result
+	writer.Wait()
 	j.Close()
 	v.unmount()
 	v.mount()
