@@ -1,12 +1,14 @@
 package libevs
 
 import (
+	"net/netip"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/testkit/testenv"
 )
@@ -86,6 +88,19 @@ func TestDynamic(t *testing.T) {
 	each(t, func(t *testing.T, b *build) {
 		run(t, serve(t, daemon.Policy{}), b.program(t, "test/dynamic.c"), filepath.Join(b.dir(), "libevs.so.4"))
 	}, plain, clang)
+}
+
+func TestRegularEventTellsTheQuorum(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	for expected, want := range []string{"counted 0, quorate 0", "counted 1, quorate 1", "counted 1, quorate 0"} {
+		c := evs.Config{ID: 1, Expect: evs.Expected{Count: expected}, Peers: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:9")}}
+		c.Bind = netip.MustParseAddrPort("127.0.0.1:0")
+		_, socket := serveAt(t, c, daemon.Policy{})
+		if got := run(t, socket, plain.program(t, "test/quorate.c")); got != want {
+			t.Errorf("one of %d: got %q, want %q", expected, got, want)
+		}
+	}
 }
 
 func TestExitLeavesTheHandleOfAConstructorOpen(t *testing.T) {
