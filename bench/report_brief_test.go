@@ -10,7 +10,7 @@ import (
 // The table fits on a terminal, whatever is run, and ends with a sentence about what was checked.
 func TestBriefTable(t *testing.T) {
 	t.Parallel()
-	for _, suite := range append(Suites, Suite{Name: AllSuites}) {
+	for _, suite := range append(Suites, namedSuite{Name: AllSuites}) {
 		plan := planOf(t, func(q *Request) {
 			q.Suites, q.Base.Lab, q.Base.Hosts, q.Repeat = []string{suite.Name}, true, 4, 2
 			q.Engines = []string{"stampede", "raw"}

@@ -127,7 +127,7 @@ func hostFacts(results []Result) (facts []webpage.Fact) {
 // sectionOf returns the charts and the table of a suite.
 func sectionOf(results []Result) webpage.Section {
 	s := webpage.Section{Title: cmp.Or(results[0].Suite, "Results")}
-	if found, err := FindSuite(results[0].Suite); err == nil {
+	if found, err := findSuite(results[0].Suite); err == nil {
 		s.Text = found[0].About
 	}
 	rows := summarize(results)

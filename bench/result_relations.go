@@ -14,7 +14,7 @@ var relations = []struct {
 	{"etcd", false, func(s *Scenario) { ofService(s, "etcd") }},
 	{"local", false, func(s *Scenario) { // callers in the program of a replica, as many as there may be, in place of a gateway
 		if s.hasGateway() {
-			s.Clients, s.InFlight = min(s.InFlight, MaxClients), 0
+			s.Clients, s.InFlight = min(s.InFlight, maxClients), 0
 		}
 	}},
 	{"command", false, func(s *Scenario) { // a command that writes nothing to disk, in place of a query

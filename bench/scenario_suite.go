@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Suite is a list of runs with a name.
-type Suite struct {
+// namedSuite is a list of runs with a name.
+type namedSuite struct {
 	Name, About string
 	// A line stands for all combinations of its values; the last word varies
 	// fastest. A word is the name of a flag and its values. In them, "hosts" is the
@@ -21,7 +21,7 @@ type Suite struct {
 
 // Suites are all suites. AllSuites means all but the first, which is run when
 // nothing else is asked for.
-var Suites = []Suite{
+var Suites = []namedSuite{
 	{"quick", "a first look: floods of four sizes, latency at two rates, a round trip", []string{
 		"size=64,1350,8000,60000",
 		"size=64 rate=100,1000",
@@ -164,15 +164,15 @@ var gatewayLines = []string{
 // AllSuites names all suites but the quick one.
 const AllSuites = "all"
 
-// FindSuite returns the suite of that name, or all of them.
-func FindSuite(name string) ([]Suite, error) {
+// findSuite returns the suite of that name, or all of them.
+func findSuite(name string) ([]namedSuite, error) {
 	if strings.EqualFold(name, AllSuites) {
-		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s Suite) bool { return slices.Contains(notInAll, s.Name) }), nil
+		return slices.DeleteFunc(slices.Clone(Suites[1:]), func(s namedSuite) bool { return slices.Contains(notInAll, s.Name) }), nil
 	}
 	var names []string
 	for _, s := range Suites {
 		if strings.EqualFold(s.Name, name) {
-			return []Suite{s}, nil
+			return []namedSuite{s}, nil
 		}
 		names = append(names, s.Name)
 	}
@@ -269,17 +269,17 @@ func (q *Request) Plan() (*Plan, error) {
 }
 
 // suites returns the suites that are asked for. A single run is a suite with one empty line.
-func (q *Request) suites() (suites []Suite, err error) {
+func (q *Request) suites() (suites []namedSuite, err error) {
 	if len(q.Suites) == 0 {
-		return []Suite{{Lines: []string{""}}}, nil
+		return []namedSuite{{Lines: []string{""}}}, nil
 	}
 	for _, name := range q.Suites {
-		found, err := FindSuite(name)
+		found, err := findSuite(name)
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range found {
-			if slices.ContainsFunc(suites, func(o Suite) bool { return o.Name == s.Name }) {
+			if slices.ContainsFunc(suites, func(o namedSuite) bool { return o.Name == s.Name }) {
 				return nil, fmt.Errorf("suite %s is named twice", s.Name)
 			}
 			if err := s.conflict(q.given); err != nil && s.Name != loadSuite {
@@ -294,12 +294,12 @@ func (q *Request) suites() (suites []Suite, err error) {
 // firstLookRuns returns those of firstLookLines that are possible. They are short, because a newcomer waits for them.
 func (q Request) firstLookRuns() []Scenario {
 	q.Base.Duration = minAfterKill
-	runs, _ := q.runs(&Suite{Lines: firstLookLines})
+	runs, _ := q.runs(&namedSuite{Lines: firstLookLines})
 	return runs
 }
 
 // countRuns returns the number of runs, including impossible ones, without listing them. An int could overflow.
-func (q *Request) countRuns(suites []Suite) (total float64) {
+func (q *Request) countRuns(suites []namedSuite) (total float64) {
 	for _, suite := range suites {
 		for _, line := range suite.Lines {
 			n := float64(q.Repeat)
@@ -353,7 +353,7 @@ func (q *Request) given(flag string) bool {
 }
 
 // conflict returns an error if a flag was given that the suite sets itself.
-func (s *Suite) conflict(given func(flag string) bool) error {
+func (s *namedSuite) conflict(given func(flag string) bool) error {
 	for _, word := range strings.Fields(strings.Join(s.Lines, " ")) {
 		flag, values, _ := strings.Cut(word, "=")
 		// A number of hosts may depend on --hosts.
@@ -365,7 +365,7 @@ func (s *Suite) conflict(given func(flag string) bool) error {
 }
 
 // runs returns the runs of a suite, and why others are impossible.
-func (q *Request) runs(suite *Suite) (runs []Scenario, refused []error) {
+func (q *Request) runs(suite *namedSuite) (runs []Scenario, refused []error) {
 	expand := func(line string) []Scenario { return q.expand(line, comparedBy[suite.Name]...) }
 	if suite.Name == loadSuite {
 		expand = q.expandLoad
