@@ -310,15 +310,12 @@ func withBothHandlesInBubble(t *testing.T, test func(*testing.T)) {
 // EVS_TEST_SOCKETS leaves that one out, because the way to a daemon does not depend on the processor's sockets.
 func withBothHandles(t *testing.T, test func(*testing.T)) {
 	t.Run("embedded", test)
-	if dialDaemon != nil && inLab == nil {
+	if inLab == nil {
 		t.Run("daemon", test)
 	}
 }
 
 func throughDaemon(t testing.TB) bool { return slices.Contains(strings.Split(t.Name(), "/"), "daemon") }
-
-// dialDaemon opens a handle at a processor by way of a daemon. It is nil with the build tag exported.
-var dialDaemon func(t testing.TB, p *evs.Processor, o evs.HandleOptions) *evs.Handle
 
 // openAt opens a handle of the kind that is tested.
 func openAt(t testing.TB, p *evs.Processor, o evs.HandleOptions) *evs.Handle {
