@@ -150,7 +150,6 @@ class Overload(unittest.TestCase):
 class SlowLink:
     """A connection to a replica that cuts each batch after its first query, which takes some seconds."""
 
-    welcome = struct.pack("<32xQ", 1)
     failure = None
 
     def __init__(self, seconds):

@@ -19,14 +19,17 @@ async def mock_service() -> AsyncIterator[Service]:
     """Answers one request in each turn of the event loop, and none that ends with b"ignore"."""
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        welcome, end = struct.pack("<BQQ16sQI", 4, 1, 1, b"s" * 16, 0, 1000), b"\x0b" + bytes(12)
+        end = b"\x0b" + bytes(12)
         with closing(writer), suppress(EOFError, OSError, asyncio.CancelledError):
             while True:
                 frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4), "little"))
-                answer = {1: welcome, 2: b"\x06" + frame[1:], 10: end}.get(frame[0])
-                if answer and not frame.endswith(b"ignore"):
-                    writer.write(struct.pack("<I", len(answer)) + answer)
-                await asyncio.sleep(0)
+                takes_batches = frame[7:8] == b"\5"  # the purpose of a hello
+                welcome = struct.pack("<BQQ16sQI", 4, 1, 1, b"s" * 16, takes_batches, 1000)
+                answer = {1: welcome, 2: b"\x06" + frame[1:], 10: end, 12: end}.get(frame[0])
+                for _ in range(len(frame) // 4 if frame[0] == 12 else 1):  # A batch has only empty queries.
+                    if answer and not frame.endswith(b"ignore"):
+                        writer.write(struct.pack("<I", len(answer)) + answer)
+                    await asyncio.sleep(0)
 
     async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
         yield Service(f"127.0.0.1:{server.sockets[0].getsockname()[1]}", silence=LONG)
