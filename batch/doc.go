@@ -1,5 +1,6 @@
 // Package batch packs messages into datagrams, and datagrams into batches for sendmmsg.
 // It also provides the buffers in which received fragments are joined to messages.
+// Only the names that the manual and the examples show, and those that they need, stay compatible (docs/compatibility.md).
 //
 // A program that only sends and receives datagrams with package sock needs two
 // types: [SendBatch], which it fills with [SendBatch.AddParts], and [Received], which it

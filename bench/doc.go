@@ -1,5 +1,6 @@
 // Package bench measures Stampede and checks, in the same run, that it delivered
 // what it promises. A run whose order was wrong has no figures.
+// Only the names that the manual and the examples show, and those that they need, stay compatible (docs/compatibility.md).
 //
 // Each host of a run is a process of its own, a worker, so that hosts share nothing
 // but the network. With a daemon, a host has several: the daemon and its clients.

@@ -1,6 +1,7 @@
 // Package perf contains a histogram that is fast enough for every message, and
 // functions that turn structs of counters into names and values, or
 // into text for Prometheus.
+// Only the names that the manual and the examples show, and those that they need, stay compatible (docs/compatibility.md).
 //
 // A [Histogram] records values such as latencies, and returns their quantiles.
 //

@@ -2,6 +2,7 @@
 // each field. Package wire decodes datagrams for the protocol, quickly and into Go types. This
 // package is for tools that must know every byte: it prints them, changes one at a time, or
 // explains the format to programs in other languages.
+// Only the names that the manual and the examples show, and those that they need, stay compatible (docs/compatibility.md).
 //
 // The format is a text, Format, which section 18 of docs/protocol.md explains.
 package layout
