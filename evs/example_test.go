@@ -107,7 +107,7 @@ func ExampleHandle_Receive() {
 	// safe message 1 of 1: hello, world
 }
 
-// Close makes payloads invalid, so the goroutine that reads them must end first: cancel, wait, close.
+// A program ends in good order: it cancels the goroutine that reads, waits for it, and closes the handle.
 func ExampleHandle_Close() {
 	p, h, _ := alone("example-close")
 	defer p.Close()
