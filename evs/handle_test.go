@@ -753,7 +753,7 @@ func TestCallsInServe(t *testing.T) {
 					break
 				}
 			}
-			if err := p.Close(); err != nil {
+			if err := p.Close(); err != evs.ErrUnconfirmed { // It cannot wait for the full queue.
 				t.Errorf("Close: %v", err)
 			}
 			return nil
