@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -221,17 +222,19 @@ func TestDoubtLastsThroughASecondOutage(t *testing.T) {
 	})
 }
 
-// The program can still read its messages when the daemon has ended.
+// A daemon that stops ends its connections in any order, and the program can still read its messages afterwards.
 func TestStopOfTheDaemonDoesNotEndADoubt(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
-		o := newOutage(t)
-		o.cutInFlight(o.cutHost, o.program, "in flight")
-		o.heal()
-		o.library(abi.LibraryCfg, 7).call(abi.CallCfgShutdown, "")
-		must(t, o.wait())
-		for _, r := range o.watcher.records(abi.EventQuorum, time.Second) {
-			if r.Word(0) != 0 {
-				t.Error("the process hears that it is quorate")
+		service, err := corosync.New(newRig(t, ServerOptions{}).p, corosync.Options{}, slog.New(slog.DiscardHandler), nil)
+		must(t, err)
+		for pid, stops := range []bool{false, true} {
+			q := &queue{s: &Server{corosync: service}, closing: true}
+			q.s.stopping.Store(stops)
+			q.library = service.Open(abi.LibraryCPG, corosync.Process{PID: uint32(pid)}, nil)
+			q.library.BeginDoubt()
+			q.resolveDoubt()
+			if doubts := q.library.Doubts(); doubts != stops {
+				t.Errorf("the daemon stops: %v, and the process still doubts: %v", stops, doubts)
 			}
 		}
 	})
