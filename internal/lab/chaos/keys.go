@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -37,7 +38,7 @@ func (m *measurement) keys(ctx context.Context) error {
 			for i, step := range []func() error{
 				func() error { return c.addKey(path) },
 				func() error { return c.command(c.hosts[1], "keys", "use", id.String()) },
-				func() error { return c.command(c.hosts[1], "keys", "drop", old) },
+				func() error { return c.dropKey(old, path) },
 				func() error { return c.wait(ctx, time.Now().Add(200*time.Millisecond)) },
 			} {
 				w := window{from: wallClock()}
@@ -73,6 +74,14 @@ func (c *cluster) addKey(path string) error {
 		}
 	}
 	return nil
+}
+
+// dropKey drops a key at all daemons. They refuse that while it is in their key file, so next replaces that file first.
+func (c *cluster) dropKey(id, next string) error {
+	if err := os.Rename(next, c.key); err != nil {
+		return err
+	}
+	return c.command(c.hosts[1], "keys", "drop", id)
 }
 
 // command runs a verb on the daemon of a host.
