@@ -194,7 +194,7 @@ func TestViaOfAuto(t *testing.T) {
 	for _, c := range []struct {
 		via  string
 		rate float64
-		want Via
+		want viaMode
 	}{{"auto", 0, viaServe}, {"auto", 10, viaReceive}, {"receive", 0, viaReceive}, {"serve", 10, viaServe}} {
 		s := Default()
 		s.Via, s.Rate = c.via, c.rate
