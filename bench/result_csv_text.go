@@ -15,14 +15,19 @@ const maxCSVStart = 16 << 10
 // csvFormat says how a spreadsheet or an editor has saved a file of WriteCSV.
 type csvFormat struct {
 	separator  byte
-	titleLines int // number of lines above the header, such as a title or Excel's "sep=;"
+	lineEnd    byte // LF, or the lone CR of Excel's format for the Macintosh
+	titleLines int  // number of lines above the header, such as a title or Excel's "sep=;"
 }
 
 // findCSVHeader skips the lines above the header of WriteCSV. If text has no such header, it consumes nothing.
 func findCSVHeader(text *bufio.Reader) (f csvFormat, found bool) {
 	start, _ := text.Peek(maxCSVStart) // A shorter file is no error.
+	f.lineEnd = '\n'
+	if bytes.Count(start, []byte{'\r'}) > bytes.Count(start, []byte{'\n'})+1 { // The start may end within a CR LF.
+		f.lineEnd = '\r'
+	}
 	offset := 0
-	for line := range bytes.Lines(start) {
+	for line := range bytes.SplitAfterSeq(start, []byte{f.lineEnd}) {
 		for _, separator := range []byte(",;\t|") {
 			f.separator = separator
 			if f.isHeader(line) {
@@ -66,19 +71,19 @@ func columnNames(cells []string) []string {
 // newReader returns a reader for the text that findCSVHeader has left. Its line numbers are those of the whole file.
 func (f csvFormat) newReader(text io.Reader) *csv.Reader {
 	title := strings.NewReader(strings.Repeat("\n", f.titleLines)) // Package csv counts empty lines, and skips them.
-	r := csv.NewReader(io.MultiReader(title, &unpadded{r: text, separator: f.separator}))
+	r := csv.NewReader(io.MultiReader(title, &unpadded{r: text, csvFormat: f}))
 	r.Comma = rune(f.separator)
 	r.FieldsPerRecord = -1
 	return r
 }
 
 // unpadded is a reader that drops the blanks before a cell and after its closing quote. Package csv refuses the
-// latter, and its TrimLeadingSpace would also drop the empty cells of a file with tabs.
+// latter, and its TrimLeadingSpace would also drop the empty cells of a file with tabs. Its lines end with LF.
 type unpadded struct {
-	r         io.Reader
-	separator byte
-	quoted    bool // whether a quote is open
-	inText    bool // whether the last byte that was kept is part of a cell's text
+	csvFormat
+	r      io.Reader
+	quoted bool // whether a quote is open
+	inText bool // whether the last byte that was kept is part of a cell's text
 }
 
 func (u *unpadded) Read(b []byte) (kept int, err error) {
@@ -89,6 +94,9 @@ func (u *unpadded) Read(b []byte) (kept int, err error) {
 			blank := c != u.separator && (c == ' ' || c == '\t')
 			if blank && !u.quoted && !u.inText {
 				continue
+			}
+			if c == u.lineEnd {
+				c = '\n'
 			}
 			if c == '"' {
 				u.quoted = !u.quoted
