@@ -28,6 +28,9 @@ func parseFile(path, content string, custom bool) ([]string, error) {
 	if strings.Contains(content, "\x00") || strings.HasPrefix(content, "\x1f\x8b") {
 		return nil, fmt.Errorf("%s is not a text: if it is compressed, unpack it first", path)
 	}
+	if strings.Contains(strings.ReplaceAll(strings.TrimSpace(content), "\r\n", "\n"), "\r") { // A comment would hide all later hosts.
+		return nil, fmt.Errorf("%s has lines that end with a lone CR: save it with LF or CR LF", path)
+	}
 	lines, err := distinctLines(content)
 	if err != nil {
 		return nil, fmt.Errorf("%s:%w", path, err)
