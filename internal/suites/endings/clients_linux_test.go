@@ -1,0 +1,175 @@
+package endings
+
+import (
+	"encoding/binary"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"stampede/internal/testkit/rig"
+	"stampede/internal/testkit/testenv"
+)
+
+// A client is a way to send.
+type client struct {
+	name     string
+	build    func(*testing.T) []string // returns the command of its program
+	endings  []ending
+	inFlight int  // how many sends the program has begun at most, and not recorded
+	shell    bool // whether the program is stampede send, which reads its messages and prints its count
+	embedded bool // whether the program is the sending host's processor
+	corosync bool // whether it needs daemons that stand in for Corosync
+}
+
+var allEndings = []ending{daemonStops, terminated, exits, execs, closes}
+
+var clients = []client{
+	{name: "Go", build: goSender("rings"), endings: allEndings, inFlight: 1},
+	{name: "SocketOnly", build: goSender("socket"), endings: allEndings, inFlight: 1},
+	{name: "embedded", build: goSender("embedded"), endings: []ending{closes}, embedded: true},
+	{name: "libevs", build: buildWithLibevs, endings: allEndings, inFlight: 1},
+	{name: "libcpg", build: buildWithLibcpg, endings: allEndings, inFlight: 1, corosync: true},
+	{name: "Python", build: pythonSender("blocking"), endings: allEndings, inFlight: 1},
+	{name: "asyncio", build: pythonSender("asyncio"), endings: allEndings, inFlight: 1},
+	{name: "Node.js", build: nodeSender, endings: []ending{daemonStops, terminated, exits, closes}, inFlight: 16},
+	{name: "shell", build: shellSender, endings: []ending{daemonStops, terminated, exits}, inFlight: 1, shell: true},
+}
+
+const top = "../../.."
+
+func goSender(kind string) func(*testing.T) []string {
+	return func(t *testing.T) []string {
+		self, err := os.Executable()
+		testenv.Must(t, err)
+		return []string{self, goSenderVerb, kind}
+	}
+}
+
+func buildWithLibevs(t *testing.T) []string {
+	dir := rig.Scratch("libevs")
+	testenv.NeedCommand(t, "gcc")
+	rig.Build(t, "make", "-s", "-C", top+"/evs/libevs", "B="+dir, "CFLAGS=-O0", dir+"/libevs.a")
+	return compile(t, dir, dir+"/libevs.a", "-pthread")
+}
+
+func buildWithLibcpg(t *testing.T) []string {
+	dir := rig.Scratch("corosync")
+	testenv.NeedCommand(t, "gcc")
+	rig.Build(t, "make", "-s", "-C", top+"/evs/corosync", "B="+dir, "CFLAGS=-O0", dir+"/lib/libcpg.so")
+	return compile(t, dir, "-DCPG", "-I"+top+"/evs/corosync/include", "-L"+dir+"/lib", "-Wl,-rpath,"+dir+"/lib", "-lcpg")
+}
+
+func compile(t *testing.T, dir string, flags ...string) []string {
+	path := dir + "/sender"
+	common := []string{"-Wall", "-Wextra", "-Werror", "-o", path, source(t, "sender.c"), "-I" + top + "/evs/libevs/include"}
+	rig.Build(t, "gcc", append(common, flags...)...)
+	return []string{path}
+}
+
+func pythonSender(kind string) func(*testing.T) []string {
+	return func(t *testing.T) []string {
+		testenv.NeedCommand(t, "python3")
+		return []string{"env", "PYTHONPATH=" + top + "/evs/python", "python3", "-B", source(t, "sender.py"), kind}
+	}
+}
+
+func nodeSender(t *testing.T) []string {
+	testenv.NeedCommand(t, "node")
+	return []string{"node", source(t, "sender.js")}
+}
+
+func shellSender(t *testing.T) []string {
+	return []string{rig.Program(t), "send", "--group", group, "--lines", "--json", "--timeout", "0"}
+}
+
+// source returns the path of a file in testdata.
+func source(t *testing.T, name string) string {
+	path := filepath.Join("testdata", name)
+	_, err := os.Stat(path) // so that the cache of go test notices a change
+	testenv.Must(t, err)
+	return path
+}
+
+func (c client) receive(t *testing.T, p *pair, size int) receiver {
+	if c.corosync {
+		return receiveWithCPG(t, p, size)
+	}
+	return receiveWithGo(t, p, size)
+}
+
+// A program runs during one trial. Except for stampede send, it has these arguments:
+//
+//	ENDING SIZE COUNT PAUSE RECORD
+//
+// It carries out the ending after COUNT sends, unless that is the test's task. PAUSE is the milliseconds after each send.
+// RECORD is a file of 8 bytes, in which it keeps the number of its successful sends, in a way that outlasts any end.
+// If closing fails, it prints "may be lost".
+type program struct {
+	*rig.Process
+	record string // "" for stampede send
+}
+
+func (c client) start(t *testing.T, p *pair, tr trial) *program {
+	if c.shell {
+		return spawnShell(t, p, tr)
+	}
+	return spawn(t, p, p.sending, tr)
+}
+
+func spawn(t *testing.T, p *pair, h *rig.Host, tr trial) *program {
+	record := testenv.TempFile(t, "record", make([]byte, 8))
+	pause := "0"
+	if tr.idle {
+		pause = "1"
+	}
+	cmd := command(p, h, string(tr.ending), strconv.Itoa(tr.size), strconv.Itoa(tr.count), pause, record)
+	if p.client.embedded {
+		cmd.Args = append(cmd.Args, p.cluster, p.addresses[0].String(), p.addresses[1].String())
+	}
+	return &program{Process: rig.Spawn(t, cmd), record: record}
+}
+
+func spawnShell(t *testing.T, p *pair, tr trial) *program {
+	cmd := command(p, p.sending)
+	lines, err := cmd.StdinPipe()
+	testenv.Must(t, err)
+	s := &program{Process: rig.Spawn(t, cmd)}
+	go writeLines(lines, tr)
+	return s
+}
+
+func writeLines(w io.WriteCloser, tr trial) {
+	defer w.Close()
+	line := append(blanks(tr.size), '\n')
+	for n := 1; tr.ending != exits || n <= tr.count; n++ {
+		if _, err := w.Write(label(line, n)); err != nil {
+			return
+		}
+		if tr.idle {
+			time.Sleep(time.Millisecond)
+		}
+	}
+}
+
+func command(p *pair, h *rig.Host, args ...string) *exec.Cmd {
+	cmd := exec.Command(p.command[0], slices.Concat(p.command[1:], args)...)
+	cmd.Env = append(os.Environ(), "STAMPEDE_SOCKET="+h.Socket)
+	return cmd
+}
+
+// count returns the number that the program has recorded or printed.
+func (p *program) count(t *testing.T) int {
+	if p.record == "" {
+		n, err := strconv.Atoi(p.Await(t, `\{\s*"\w+": ?(\d+)`))
+		testenv.Must(t, err)
+		return n
+	}
+	record, err := os.ReadFile(p.record)
+	testenv.Must(t, err)
+	return int(binary.NativeEndian.Uint64(record))
+}
