@@ -26,8 +26,8 @@ once. After --timeout, it does so for one second, and completes the last line.`
 // streamBatch is the largest number of events that are printed between two flushes.
 const streamBatch = 128
 
-// An eventWriter prints an event, and reports whether it counts for --count.
-type eventWriter func(*bufio.Writer, *evs.Event) (counts bool, err error)
+// An eventWriter prints an event that was received at some time, and reports whether it counts for --count.
+type eventWriter func(*bufio.Writer, *evs.Event, time.Time) (counts bool, err error)
 
 // errNoReader is the cause with which a stream is cancelled when nobody reads its output any more.
 var errNoReader = errors.New("the output has no reader")
@@ -96,8 +96,9 @@ func (p *eventPrinter) print(ctx context.Context, receive func(context.Context, 
 		if err != nil {
 			return err
 		}
+		now := time.Now()
 		for i := 0; i < n && !p.complete() && !p.expired.Load(); i++ {
-			counts, err := p.write(w, &events[i])
+			counts, err := p.write(w, &events[i], now)
 			if err != nil {
 				return err
 			}

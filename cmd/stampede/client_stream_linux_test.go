@@ -25,7 +25,7 @@ const lineTime = 100 * time.Millisecond
 // printBacklog prints waiting events slowly, from a source that ignores ctx while it has any, as a handle does.
 func printBacklog(ctx context.Context, waiting int) (out, notices string, err error) {
 	var outText, noticeText strings.Builder
-	p := eventPrinter{out: &outText, notices: &noticeText, write: func(w *bufio.Writer, _ *evs.Event) (bool, error) {
+	p := eventPrinter{out: &outText, notices: &noticeText, write: func(w *bufio.Writer, _ *evs.Event, _ time.Time) (bool, error) {
 		time.Sleep(lineTime)
 		_, err := w.WriteString("line\n")
 		return true, err
@@ -99,12 +99,7 @@ func TestSignalPrintsTheBacklogUnlessASecondFollows(t *testing.T) {
 			}
 			continue
 		}
-		// The earliest of these signals count as copies of the first.
-		rig.Until(t, "a further signal has ended recv", func() bool {
-			cmd.Process.Signal(syscall.SIGTERM)
-			stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", cmd.Process.Pid))
-			return strings.Contains(string(stat), ") Z ")
-		})
+		signalUntilEnded(t, cmd.Process)
 		if notice, err := notices.ReadString('\n'); !strings.Contains(notice, "are lost") {
 			t.Errorf("the forced exit says %q: %v", notice, err)
 		}
@@ -112,6 +107,34 @@ func TestSignalPrintsTheBacklogUnlessASecondFollows(t *testing.T) {
 			t.Errorf("status %d, want death by a signal", o.status)
 		}
 	}
+}
+
+func TestSecondSignalEndsProcess1AsAFailure(t *testing.T) {
+	testenv.NeedRoot(t)
+	t.Parallel()
+	d := startDaemon(t, daemon.ServerOptions{})
+	cmd := d.command(t, "recv", "--raw", "g")
+	cmd.Env = append(cmd.Env, withoutGrace+"=1")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
+	g := &going{cmd: cmd}
+	g.in, g.out = testenv.Pipes(t, cmd)
+	d.awaitGroup(t, "g")
+	d.send(t, d.member(t, "other"), "g", strings.Repeat("x", 900<<10)) // more than a pipe holds
+	_, err := g.out.Peek(1)
+	testenv.Must(t, err)
+	signalUntilEnded(t, cmd.Process)
+	if o := g.end(t); o.status != failed {
+		t.Errorf("status %d, want %d", o.status, failed)
+	}
+}
+
+// signalUntilEnded repeats SIGTERM, because the earliest signals count as copies of the first.
+func signalUntilEnded(t *testing.T, p *os.Process) {
+	rig.Until(t, "a further signal has ended the program", func() bool {
+		p.Signal(syscall.SIGTERM)
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid))
+		return strings.Contains(string(stat), ") Z ")
+	})
 }
 
 func TestStreamOfAQuietGroupEndsWithItsReader(t *testing.T) {

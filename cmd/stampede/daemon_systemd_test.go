@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"unicode/utf8"
 
 	"stampede/internal/daemon/conf"
 	"stampede/internal/testkit/testenv"
@@ -78,5 +79,14 @@ func TestUnitsAreGoodToSystemd(t *testing.T) {
 	out, err := exec.CommandContext(t.Context(), "systemd-analyze", append([]string{"verify"}, paths...)...).CombinedOutput()
 	if err != nil || len(out) > 0 {
 		t.Errorf("%v: %s", err, out)
+	}
+}
+
+func TestLongStatusLeavesRoomForReady(t *testing.T) {
+	for _, piece := range []string{"x", "x\n", "\U0001F40E"} {
+		note := "READY=1\n" + statusLine(strings.Repeat(piece, 5000))
+		if len(note) > 4096 || len(note) < 1000 || strings.Count(note, "\n") != 2 || !utf8.ValidString(note) {
+			t.Errorf("the notification has %d bytes: %.40q", len(note), note)
+		}
 	}
 }

@@ -37,7 +37,7 @@ func (w *Writer) Write(b []byte) (int, error) {
 			clean = []byte{first}
 		}
 	}
-	for i := done; i < len(b); i++ {
+	for i := done + ASCIIPrefix(b[done:]); i < len(b); i += 1 + ASCIIPrefix(b[i+1:]) {
 		switch c := b[i]; {
 		case c < ' ' && c != '\n' && c != '\t' || c == 0x7f:
 			clean = fmt.Appendf(append(clean, b[done:i]...), `\u%04x`, c)
