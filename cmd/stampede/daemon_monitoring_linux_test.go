@@ -133,6 +133,35 @@ func monitoredService(t *testing.T, sockets []string) string {
 	return s.Listener.Addr().String()
 }
 
+// Prometheus itself accepts samples that do not fit the type of their family. Its Python library refuses such a page.
+func TestStrictParserReadsTheMetrics(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	const python = "/usr/bin/python3" // the one that has the distribution's packages
+	if exec.Command(python, "-c", "import prometheus_client").Run() != nil {
+		testenv.Skip(t, "needs the package python3-prometheus-client")
+	}
+	addresses, sockets := monitored(t)
+	h, err := evs.Dial(t.Context(), sockets[0], evs.HandleOptions{Name: "a\"\\\r\x1b[0m\u0085\n"})
+	testenv.Must(t, err)
+	defer h.Close()
+	const script = `
+import sys, urllib.request as web
+from prometheus_client.openmetrics.parser import text_string_to_metric_families as parse
+request = web.Request(sys.argv[1], headers={"Accept": "application/openmetrics-text"})
+page = web.build_opener(web.ProxyHandler({})).open(request).read().decode()
+assert page.replace("\n", "").isprintable(), repr(page)
+for family in parse(page):
+    print(family.name, family.type)
+`
+	families := testenv.Output(t, exec.CommandContext(t.Context(), python, "-c", script, "http://"+addresses[0]+"/metrics"))
+	for _, want := range []string{"stampede_queue_delay_seconds gauge", "stampede_loop_delay_seconds summary"} {
+		if !strings.Contains(families, want) {
+			t.Errorf("no %s in\n%s", want, families)
+		}
+	}
+}
+
 // Prometheus, with the example of its settings, reads the daemons, and has an answer to each
 // query of the dashboard.
 func TestDashboard(t *testing.T) {

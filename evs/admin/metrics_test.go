@@ -76,7 +76,7 @@ func TestAlertsFireForEmbeddedProcessors(t *testing.T) {
 		var handles []*evs.Handle
 		for id := evs.ProcessorID(1); id <= 3; id++ {
 			p, metrics := embed(t, c, id, 4)
-			h, err := p.Handle(evs.HandleOptions{Name: "a\"} 1\n\\\xff", WhenFull: evs.OverflowBlock})
+			h, err := p.Handle(evs.HandleOptions{Name: "a\"} 1\n\\\xff\r\x1b\u0085\u2028", WhenFull: evs.OverflowBlock})
 			testenv.Must(t, err)
 			pages, handles = append(pages, metrics), append(handles, h)
 		}
@@ -101,7 +101,7 @@ func TestAlertsFireForEmbeddedProcessors(t *testing.T) {
 	check := exec.CommandContext(t.Context(), "promtool", "check", "metrics")
 	check.Stdin = strings.NewReader(readersPage)
 	testenv.Output(t, check)
-	if want := `name="a\"} 1\n\\?"`; !strings.Contains(readersPage, want) {
+	if want := `name="a\"} 1\n\\?????"`; !strings.Contains(readersPage, want) {
 		t.Errorf("no %s in\n%s", want, readersPage)
 	}
 	wantAlerts(t, values, (scrapes-1)*15*time.Second,

@@ -197,7 +197,7 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 		}
 	}
 	for _, h := range histograms {
-		p.Family(h.name, h.help)
+		p.Histogram(h.name, h.help)
 		for _, r := range replicas {
 			times := h.times(r)
 			for _, b := range h.bounds {
