@@ -7,6 +7,7 @@
 package console
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/base64"
 	"encoding/hex"
@@ -104,20 +105,11 @@ func programs(members []evs.GroupMember) []daemon.Program {
 	return list
 }
 
-// Short returns a message on one line: sender, number, groups, text.
-func Short(e *evs.Event) string {
-	var names []string
-	for _, g := range e.Groups() {
-		names = append(names, printable.Line(g.String()))
-	}
-	return fmt.Sprintf("%d#%d %s: %s", e.Sender, e.Number, strings.Join(names, ","), printable.Line(string(e.Payload)))
-}
-
 // Long returns an event on one line, with the time.
 func Long(e *evs.Event, now time.Time) string {
 	clock := now.Format("15:04:05.000000")
 	if e.Kind == evs.Deliver {
-		return fmt.Sprintf("%s %v %s", clock, e.Guarantee, Short(e))
+		return fmt.Sprintf("%s %v %s", clock, e.Guarantee, bytes.TrimSuffix(new(Formatter).AppendShort(nil, e), []byte("\n")))
 	}
 	if c := e.GroupChange; c != nil {
 		return fmt.Sprintf("%s group %s: members %s; %s", clock, printable.Line(c.Group.String()), processes(c.Members), moves(c, processes))
