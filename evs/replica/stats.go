@@ -190,6 +190,12 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 			p.Sample("", float64(h.Last), r.labels("history", h.History, "hosts", labelOf(h.Processors), "voters", labelOf(h.Voters))...)
 		}
 	}
+	p.Family("stampede_replica_awaited_voter", "1 for each absent voter that a majority waits for, because one of its logs may have lost its end.")
+	for i, r := range replicas {
+		for _, id := range all[i].Awaited {
+			p.Sample("", 1, r.labels("voter", fmt.Sprint(id))...)
+		}
+	}
 	p.Family("stampede_replica_command_wait_seconds_total", "Time for which commands have waited to leave this replica, by what held them back.")
 	for _, r := range replicas {
 		for reason := batching.None + 1; reason < batching.NumReasons; reason++ {
