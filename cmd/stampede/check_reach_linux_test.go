@@ -130,6 +130,8 @@ func TestCheckReachWithDaemons(t *testing.T) {
 	}
 	if r := check(2); r.status != 0 || r.bad() != nil || len(r.Reach.Links) != 6 {
 		t.Errorf("beside two daemons: %+v", r)
+	} else if hosts := fmt.Sprint(r.Reach.Hosts); !strings.Contains(hosts, "processor 1") || !strings.Contains(hosts, "processor 2") {
+		t.Errorf("the daemons must tell their ids in place of the names of their hosts: %s", hosts)
 	}
 	if r := check(0); r.status != 1 || !strings.Contains(strings.Join(r.bad(), "\n"), "misses processor 3") || strings.Contains(strings.Join(r.bad(), "\n"), "misses processor 2") {
 		t.Errorf("on the host of a daemon: %+v", r)
