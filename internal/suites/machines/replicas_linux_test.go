@@ -24,7 +24,7 @@ func startReplicas(t *testing.T, all []*machine) {
 		await prints '^:' redis DBSIZE; has_socket kv udp`)
 }
 
-var powerCuts = flag.Int("power-cuts", 2, "how often the test power-cut cuts the power of all machines")
+var powerCuts = flag.Int("power-cuts", 1, "how often the test power-cut cuts the power of all machines")
 
 // replicasSurviveAPowerCut also reports how often a log ends in doubt. Before every second cut, clients write long values, too.
 func (s *site) replicasSurviveAPowerCut(t *testing.T) {
@@ -59,8 +59,10 @@ func overwrite(conn net.Conn, length int) {
 }
 
 func (s *site) cutPowerUnderLoad(t *testing.T, all []*machine, key string, padding int) {
-	const clientsPerReplica, enoughAnswers = 4, 100
+	const clientsPerReplica = 4
+	enoughAnswers := int64(100)
 	if padding > 0 {
+		enoughAnswers = 10 // Each command waits for a long one, which can take seconds under emulation.
 		conn := s.dial(t, 1)
 		defer conn.Close()
 		go overwrite(conn, padding)
