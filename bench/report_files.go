@@ -58,16 +58,16 @@ func (o *Outputs) retire() (err error) {
 // open opens everything before anything is measured, so that mistakes show at once.
 func (o *Outputs) open(ctx context.Context, b *Options, where *site) (err error) {
 	if o.JSON != "-" {
-		err = o.add("json", o.JSON, WriteJSON)
+		err = o.add("json", o.JSON, writeJSON)
 	}
 	if err == nil {
-		err = o.add("report", o.Report, WriteReport)
+		err = o.add("report", o.Report, writeReport)
 	}
 	if err == nil {
-		err = o.add("csv", o.CSV, WriteCSV)
+		err = o.add("csv", o.CSV, writeCSV)
 	}
 	if err == nil {
-		err = o.add("benchstat", o.Benchstat, WriteBenchstat)
+		err = o.add("benchstat", o.Benchstat, writeBenchstat)
 	}
 	if err == nil && o.Hdr != "" {
 		if err = os.MkdirAll(o.Hdr, 0o777); err != nil {
@@ -100,7 +100,7 @@ func (o *Outputs) add(flag, path string, write func(io.Writer, []Result) error) 
 //	YYYY-MM-DD-HHMM/   further ones of a minute end in -02, -03, …
 //	  environment.txt  the command, the machine and the versions
 //	  table.txt        the table that was shown
-//	  benchstat.txt    see WriteBenchstat
+//	  benchstat.txt    see writeBenchstat
 //	  details.tar.gz   see writeDetails
 func (o *Outputs) openRecord(ctx context.Context, b *Options, where *site) error {
 	var environment bytes.Buffer
@@ -125,7 +125,7 @@ func (o *Outputs) openRecord(ctx context.Context, b *Options, where *site) error
 	}
 	b.Table = recorded{io.MultiWriter(o.files[len(o.files)-1].File, b.Table), b.Table}
 	return errors.Join(
-		o.add("record", filepath.Join(dir, "benchstat.txt"), WriteBenchstat),
+		o.add("record", filepath.Join(dir, "benchstat.txt"), writeBenchstat),
 		o.add("record", filepath.Join(dir, archiveName), writeDetails),
 		o.add("record", filepath.Join(dir, "environment.txt"), func(w io.Writer, results []Result) error {
 			_, err := fmt.Fprintf(w, "%s\nruns      %d of %d\n", &environment, len(results), max(len(results), len(b.Runs)))
@@ -144,7 +144,7 @@ func (r recorded) Unwrap() io.Writer { return r.shown }
 // commit writes the results. If they are not whole, because the runs were interrupted, older ones are kept too.
 func (o *Outputs) commit(results []Result, whole bool) (err error) {
 	if o.JSON == "-" {
-		err = WriteJSON(printable.Stdout, results)
+		err = writeJSON(printable.Stdout, results)
 	}
 	for _, f := range o.files {
 		var write func(io.Writer) error

@@ -35,7 +35,7 @@ func TestResultsIntoPipe(t *testing.T) {
 	}
 	defer r.Close()
 	var o Outputs
-	if err := o.add("json", fmt.Sprintf("/dev/fd/%d", w.Fd()), WriteJSON); err != nil {
+	if err := o.add("json", fmt.Sprintf("/dev/fd/%d", w.Fd()), writeJSON); err != nil {
 		t.Fatal(err)
 	}
 	w.Close()

@@ -120,7 +120,7 @@ func TestSocketLimitWithLossesIsALowerBound(t *testing.T) {
 func TestPageHasTheNamesAndTheCountOfTheScreen(t *testing.T) {
 	results := firstLookOn(t, "")
 	var page strings.Builder
-	testenv.Must(t, WriteReport(&page, results))
+	testenv.Must(t, writeReport(&page, results))
 	for _, want := range []string{describeCheck(results), ">socket limit<", ">socket limit (raw)<", "on loopback"} {
 		if !strings.Contains(page.String(), want) {
 			t.Errorf("the page lacks %q", want)
@@ -187,7 +187,7 @@ func TestOnlyThePageOfTheFirstLookWarnsAboutTheP99(t *testing.T) {
 	results[0].PerHost[0].LongestPauseMS = 50
 	results[0].PerHost[0].PausedMS = 500
 	var page strings.Builder
-	testenv.Must(t, WriteReport(&page, results))
+	testenv.Must(t, writeReport(&page, results))
 	if screen := screenOf(results); strings.Contains(screen, "p99") || !strings.Contains(page.String(), "pauses explain the p99") {
 		t.Error(screen)
 	}

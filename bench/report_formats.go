@@ -19,8 +19,8 @@ import (
 	"stampede/internal/text/table"
 )
 
-// WriteJSON writes results as one array.
-func WriteJSON(w io.Writer, results []Result) error {
+// writeJSON writes results as one array.
+func writeJSON(w io.Writer, results []Result) error {
 	if results == nil {
 		results = []Result{} // never null
 	}
@@ -29,11 +29,11 @@ func WriteJSON(w io.Writer, results []Result) error {
 	return e.Encode(results)
 }
 
-// WriteBenchstat writes a line for every run that was right, in the format of Go's
+// writeBenchstat writes a line for every run that was right, in the format of Go's
 // benchmarks (golang.org/design/14313-benchmark-format), which benchstat reads.
 // Repetitions of a run have the same name. An op is a delivery at one host.
 // Comments name the runs that were wrong, repeated or left out.
-func WriteBenchstat(w io.Writer, results []Result) error {
+func writeBenchstat(w io.Writer, results []Result) error {
 	results = restored(results)
 	var b strings.Builder
 	fmt.Fprintf(&b, "goos: %s\ngoarch: %s\npkg: stampede/bench\n", runtime.GOOS, runtime.GOARCH)
@@ -95,9 +95,9 @@ var csvHead = []any{
 	"reads_p50_us", "reads_p99_us", "datagrams_per_send", "datagrams_per_receive", "probe_p99_us",
 }
 
-// WriteCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
+// writeCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
 // not right has no figures, and a reason.
-func WriteCSV(w io.Writer, results []Result) error {
+func writeCSV(w io.Writer, results []Result) error {
 	var t table.Table
 	t.Row(csvHead...)
 	for i := range results {
@@ -176,7 +176,7 @@ func eachHdr(results []Result, write func(name string, text []byte) error) error
 	return nil
 }
 
-// writeDetails writes an archive of result.json (see WriteJSON) and hdr/ (see eachHdr), which
+// writeDetails writes an archive of result.json (see writeJSON) and hdr/ (see eachHdr), which
 // are too large to be kept as files.
 func writeDetails(w io.Writer, results []Result) error {
 	compressed := gzip.NewWriter(w)
@@ -189,7 +189,7 @@ func writeDetails(w io.Writer, results []Result) error {
 		return err
 	}
 	var all bytes.Buffer
-	err := WriteJSON(&all, results)
+	err := writeJSON(&all, results)
 	return errors.Join(err, add(resultsName, all.Bytes()),
 		eachHdr(results, func(name string, text []byte) error { return add("hdr/"+name, text) }),
 		archive.Close(), compressed.Close())

@@ -13,8 +13,8 @@ import (
 	"stampede/internal/text/webpage"
 )
 
-// WriteReport writes the results as a page for people.
-func WriteReport(w io.Writer, results []Result) error {
+// writeReport writes the results as a page for people.
+func writeReport(w io.Writer, results []Result) error {
 	results = restored(results)
 	p := newPage()
 	faults := describeFaults(results)

@@ -33,7 +33,7 @@ func TestReport(t *testing.T) {
 		results = append(results, r)
 	}
 	var page bytes.Buffer
-	if err := WriteReport(&page, results); err != nil {
+	if err := writeReport(&page, results); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"Checked in all 5 runs: ", "<dt>date</dt>", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency</h3>", "<h3>Latency over time</h3>"} {
@@ -43,7 +43,7 @@ func TestReport(t *testing.T) {
 	}
 	results[0].Error = "host 2 died"
 	var table bytes.Buffer
-	if err := WriteCSV(&table, results); err != nil {
+	if err := writeCSV(&table, results); err != nil {
 		t.Fatal(err)
 	}
 	lines, err := csv.NewReader(&table).ReadAll() // which checks that they have the same number of fields
@@ -51,7 +51,7 @@ func TestReport(t *testing.T) {
 		t.Errorf("%v: %q", err, lines)
 	}
 	page.Reset()
-	if err := WriteReport(&page, results); err != nil || !strings.Contains(page.String(), "1 of 5 runs failed") || !strings.Contains(page.String(), "host 2 died") {
+	if err := writeReport(&page, results); err != nil || !strings.Contains(page.String(), "1 of 5 runs failed") || !strings.Contains(page.String(), "host 2 died") {
 		t.Errorf("%v: the failed run is not named", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // A cell such as 103,176 or 103.176 is ambiguous, because its mark may separate either decimals or thousands. It is
 // read as a decimal fraction, and the file is refused unless its other cells show that this is its decimal mark.
 type csvNumbers struct {
-	resaved     bool               // whether the file has another separator than WriteCSV uses
+	resaved     bool               // whether the file has another separator than writeCSV uses
 	decimalMark string             // "." or ","; "" = not known yet
 	ambiguous   map[string]csvCell // first ambiguous cell with each mark
 }

@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// maxCSVStart is the number of bytes at the start of a file in which the header of WriteCSV is searched.
+// maxCSVStart is the number of bytes at the start of a file in which the header of writeCSV is searched.
 const maxCSVStart = 16 << 10
 
-// csvFormat says how a spreadsheet or an editor has saved a file of WriteCSV.
+// csvFormat says how a spreadsheet or an editor has saved a file of writeCSV.
 type csvFormat struct {
 	separator  byte
 	lineEnd    byte // LF, or the lone CR of Excel's format for the Macintosh
 	titleLines int  // number of lines above the header, such as a title or Excel's "sep=;"
 }
 
-// findCSVHeader skips the lines above the header of WriteCSV. If text has no such header, it consumes nothing.
+// findCSVHeader skips the lines above the header of writeCSV. If text has no such header, it consumes nothing.
 func findCSVHeader(text *bufio.Reader) (f csvFormat, found bool) {
 	start, _ := text.Peek(maxCSVStart) // A shorter file is no error.
 	f.lineEnd = '\n'
@@ -41,7 +41,7 @@ func findCSVHeader(text *bufio.Reader) (f csvFormat, found bool) {
 	return csvFormat{}, false
 }
 
-// isHeader reports whether a line is the header of WriteCSV, in which a user may have moved or renamed a column.
+// isHeader reports whether a line is the header of writeCSV, in which a user may have moved or renamed a column.
 func (f csvFormat) isHeader(line []byte) bool {
 	const needed = 3
 	if bytes.Count(line, []byte{f.separator}) < needed {
@@ -52,7 +52,7 @@ func (f csvFormat) isHeader(line []byte) bool {
 	return len(filter(typical, func(name string) bool { return slices.Contains(head, name) })) >= needed
 }
 
-// columnNames spells the cells of a header as WriteCSV does, so that "Gap ms" becomes gap_ms. If the header also has
+// columnNames spells the cells of a header as writeCSV does, so that "Gap ms" becomes gap_ms. If the header also has
 // the exact name, the other spelling is a column that the user has added, and stays as it is.
 func columnNames(cells []string) []string {
 	exact := map[string]bool{}

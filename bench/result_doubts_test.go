@@ -40,7 +40,7 @@ func wantShown(t *testing.T, r Result, text string, want bool) {
 		table.row(&r)
 		writeCaveats(&outputs[i], []Result{r})
 	}
-	testenv.Must(t, WriteReport(&outputs[2], []Result{r}))
+	testenv.Must(t, writeReport(&outputs[2], []Result{r}))
 	for i := range outputs {
 		if strings.Contains(strings.Join(strings.Fields(outputs[i].String()), " "), text) != want {
 			t.Errorf("output %d has %q: %v\n%s", i, text, !want, &outputs[0])

@@ -18,7 +18,7 @@ func TestResultsAreAnArrayOfTheSchema(t *testing.T) {
 	s.Rate = 1000 // so that something is timed on a busy machine too
 	r := newTestBench(newHub(s.Hosts).start).run(t.Context(), &site{}, &s)
 	var b bytes.Buffer
-	if err := WriteJSON(&b, []Result{r}); err != nil {
+	if err := writeJSON(&b, []Result{r}); err != nil {
 		t.Fatal(err)
 	}
 	var all []map[string]any
@@ -62,14 +62,14 @@ func TestResultsOfFailedRunsAreValidToo(t *testing.T) {
 		return nil, exec.ErrNotFound
 	}).run(t.Context(), &site{}, &s)
 	var b bytes.Buffer
-	if err := WriteJSON(&b, []Result{r}); err != nil {
+	if err := writeJSON(&b, []Result{r}); err != nil {
 		t.Fatal(err)
 	}
 	if !strings.Contains(b.String(), `"order_ok": false`) || !strings.Contains(b.String(), exec.ErrNotFound.Error()) {
 		t.Error(b.String())
 	}
 	b.Reset()
-	if err := WriteJSON(&b, nil); err != nil || strings.TrimSpace(b.String()) != "[]" {
+	if err := writeJSON(&b, nil); err != nil || strings.TrimSpace(b.String()) != "[]" {
 		t.Errorf("no results: %q, %v", &b, err)
 	}
 }

@@ -119,7 +119,7 @@ func TestSettingWithoutEffectIsNamedAndNotCompared(t *testing.T) {
 		}
 		var table, page strings.Builder
 		writeVariants(&table, results)
-		testenv.Must(t, WriteReport(&page, gateOf(t, results).earlier))
+		testenv.Must(t, writeReport(&page, gateOf(t, results).earlier))
 		for _, text := range []string{strings.Join(strings.Fields(table.String()), " "), page.String()} {
 			if !strings.Contains(text, want) || !strings.Contains(text, notCompared) || contrasts(results)[0].variants[1].ratio != 0 {
 				t.Errorf("%s: want %q:%s", line, want, &table)
@@ -207,7 +207,7 @@ func TestVariantHasOneRateAndEachWarningAppearsOnce(t *testing.T) {
 	writeSummary(&table, results, false)
 	writeCaveats(&table, results)
 	writeVariants(&table, results)
-	testenv.Must(t, WriteReport(&page, results))
+	testenv.Must(t, writeReport(&page, results))
 	for i, text := range []string{table.String(), page.String()} {
 		for word, want := range map[string]int{"lacked": 1, "no rights": 1, "4,000": 3} { // two rows of runs, and one variant
 			if got := strings.Count(text, word); got != want {

@@ -15,7 +15,7 @@ import (
 func wantVerdict(t *testing.T, r Result, want runVerdict) {
 	t.Helper()
 	all := []Result{r}
-	for _, write := range []func(io.Writer, []Result) error{WriteJSON, WriteCSV} {
+	for _, write := range []func(io.Writer, []Result) error{writeJSON, writeCSV} {
 		var file bytes.Buffer
 		testenv.Must(t, write(&file, all[:1]))
 		read, err := parseResults(file.Bytes())

@@ -78,7 +78,7 @@ func TestStaleReadMakesTheRunWrong(t *testing.T) {
 func TestReportsShowTheLatencyOfReads(t *testing.T) {
 	r := floodOf("replica", 0, 100)
 	r.LatencyReadsUS = &Latency{P50: 123.4, Count: 1000}
-	for name, write := range map[string]func(io.Writer, []Result) error{"JSON": WriteJSON, "CSV": WriteCSV, "HTML": WriteReport} {
+	for name, write := range map[string]func(io.Writer, []Result) error{"JSON": writeJSON, "CSV": writeCSV, "HTML": writeReport} {
 		var text strings.Builder
 		testenv.Must(t, write(&text, []Result{r}))
 		want := "123.4"

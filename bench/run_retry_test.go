@@ -114,10 +114,10 @@ func TestEveryOutputHasTheNotes(t *testing.T) {
 	}{
 		"table":     {table(false), []string{"crash: 7", "1 in 2 of 3 runs, 7 in 1 of 3 runs", "900 ms", "400 ms    2/3"}},
 		"wide":      {table(true), []string{"crash: 7", "1 in 2 of 3 runs, 7 in 1 of 3 runs", "400.0     900.0"}},
-		"JSON":      {WriteJSON, []string{`"configuration_changes": 7`, `"gap_ms": 900`}},
-		"CSV":       {WriteCSV, []string{",900,", `",7,1,,`}},
-		"benchstat": {WriteBenchstat, []string{"9e+08 gap-ns 7 changes", "5 deliveries lost", "etcd-left-out"}},
-		"HTML":      {WriteReport, []string{"7 in 1 of 3 runs", "900.0", "etcd-left-out"}},
+		"JSON":      {writeJSON, []string{`"configuration_changes": 7`, `"gap_ms": 900`}},
+		"CSV":       {writeCSV, []string{",900,", `",7,1,,`}},
+		"benchstat": {writeBenchstat, []string{"9e+08 gap-ns 7 changes", "5 deliveries lost", "etcd-left-out"}},
+		"HTML":      {writeReport, []string{"7 in 1 of 3 runs", "900.0", "etcd-left-out"}},
 	} {
 		var b bytes.Buffer
 		if err := c.write(&b, results); err != nil {

@@ -136,7 +136,7 @@ func TestListsGiveAllCombinations(t *testing.T) {
 func TestBrowserShowsTheLoad(t *testing.T) {
 	results := modelled(planOf(t, func(q *Request) { q.Suites, q.Repeat = []string{loadSuite, "latency"}, 2 }), 5100)
 	var page bytes.Buffer
-	testenv.Must(t, WriteReport(&page, results))
+	testenv.Must(t, writeReport(&page, results))
 	charts := bytes.Count(page.Bytes(), []byte(`<div class="chart"`))
 	// The script draws the charts again, and notes what is written on them.
 	page.WriteString(`<script>
