@@ -47,7 +47,7 @@ func runDaemon(socket string) {
 		io.Copy(io.Discard, os.Stdin)
 		stop()
 	}()
-	p, err := evs.New(evs.Config{ID: 1, FailureTimeout: time.Minute})
+	p, err := evs.New(evs.Config{ID: 1, Expect: evs.Expected{Count: 1}, FailureTimeout: time.Minute})
 	check(err)
 	check(p.Start(context.Background()))
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: socket, Net: "unix"})
