@@ -247,6 +247,8 @@ func (s scenario) outcome(p *partition) string {
 	for name, events := range p.result {
 		if p.Layer.IsCorosync() {
 			events = withoutGroupAfterLeave(name, events)
+		} else if s.floods {
+			events = withoutDoubtAfterLoss(events, s.hosts())
 		}
 		tr[name] = slices.DeleteFunc(slices.Clone(events), func(e event) bool {
 			isStoppedWord := s.stops && e.sender == p.victim.name && e.word == "cut"
@@ -266,6 +268,24 @@ func withoutGroupAfterLeave(name string, events []event) (kept []event) {
 			kept = append(kept, e)
 		}
 		hasLeft = hasLeft || e.left == name
+	}
+	return kept
+}
+
+// withoutDoubtAfterLoss removes a "not quorate" for the ring of all hosts if the writer was not quorate before. Unlike Corosync,
+// Stampede says that if a message of the losing side is in flight at the merge, which a flood leaves to chance. Such a
+// notification after "quorate" stays, because it would be needless.
+func withoutDoubtAfterLoss(events []event, hosts int) (kept []event) {
+	hasLost := false
+	for _, e := range events {
+		if e.kind == "quorum" {
+			members, lost := strings.CutPrefix(e.quorum, "no ")
+			if hasLost && lost && len(strings.Fields(members)) == hosts {
+				continue
+			}
+			hasLost = lost
+		}
+		kept = append(kept, e)
 	}
 	return kept
 }
