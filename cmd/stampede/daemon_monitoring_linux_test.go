@@ -101,8 +101,9 @@ func TestStatusByHTTP(t *testing.T) {
 				s.Now = s.Started
 				s.Others = nil // measured again and again
 			}
-			a, b := fmt.Sprintf("%+v", byHTTP), fmt.Sprintf("%+v", printed)
-			if a == b && byHTTP.Self.ID == evs.ProcessorID(i+1) {
+			a, _ := json.Marshal(byHTTP)
+			b, _ := json.Marshal(printed)
+			if string(a) == string(b) && printed.Quorum.Quorate && byHTTP.Self.ID == evs.ProcessorID(i+1) {
 				return nil
 			}
 			return fmt.Errorf("by HTTP %s\nprinted %s", a, b)
