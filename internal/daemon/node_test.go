@@ -40,3 +40,31 @@ func TestNodeClient(t *testing.T) {
 		t.Errorf("a message that is too long: %v, it printed %q", err, out)
 	}
 }
+
+// A program sends, and is busy while its daemon stops. Its next write fails before it has read the first answer.
+func TestNodeClientReadsAnswersAfterAFailedWrite(t *testing.T) {
+	testenv.Real(t)
+	testenv.NeedLinux(t)
+	testenv.NeedCommand(t, "node")
+	t.Parallel()
+	const program = `require('../../examples/node/stampede.js').connect().then(async (c) => {
+		const fs = require('node:fs'), first = c.send('g', 'before');
+		fs.writeSync(1, 'sent\n');
+		fs.readFileSync(0);
+		const results = await Promise.allSettled([first, c.send('g', 'after')]);
+		console.log(...results.map((r) => r.status));
+		c.close();
+	})`
+	r := newRig(t, ServerOptions{})
+	c := exec.CommandContext(testenv.Context(t), "node", "-e", program)
+	c.Env = append(os.Environ(), "STAMPEDE_SOCKET="+r.socket)
+	in, out := testenv.Pipes(t, c)
+	defer c.Wait()
+	_, err := out.ReadString('\n')
+	must(t, err)
+	r.s.stop()
+	in.Close()
+	if got, err := out.ReadString('\n'); got != "fulfilled rejected\n" {
+		t.Errorf("the sends before and after the stop: %q, %v", got, err)
+	}
+}
