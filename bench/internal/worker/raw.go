@@ -162,15 +162,12 @@ const slotsPerPass = 64
 // trainsPerPass is the most that one pass sends.
 const trainsPerPass = 4
 
-// pass receives and sends once. busy means that there may be more to do at once.
+// pass receives what waits, and sends once. busy means that there may be more to do at once.
 func (h *rawHost) pass(arrivals []batch.Received) (busy bool, err error) {
-	n, err := h.net.Receive(arrivals)
+	h.burst.Reset()
+	n, err := h.drain(arrivals)
 	if err != nil {
 		return false, err
-	}
-	h.burst.Reset()
-	for i := range arrivals[:n] {
-		h.take(&arrivals[i])
 	}
 	h.advance()
 	for i := range h.sources {
@@ -189,6 +186,24 @@ func (h *rawHost) pass(arrivals []batch.Received) (busy bool, err error) {
 	}
 	h.publish()
 	return busy || n > 0, nil
+}
+
+// drain takes what has arrived, up to the windows of all senders, and returns the number of arrivals. Without GSO, one
+// receive holds a small part of a window. Acknowledging only that would make the senders' bursts as small.
+func (h *rawHost) drain(arrivals []batch.Received) (total int, err error) {
+	for {
+		n, err := h.net.Receive(arrivals)
+		if err != nil {
+			return total, err
+		}
+		for i := range arrivals[:n] {
+			h.take(&arrivals[i])
+		}
+		total += n
+		if n < len(arrivals) || total >= int(h.window)*len(h.sources) {
+			return total, nil
+		}
+	}
 }
 
 // ackTimeout is the time for which a sender waits for acks before it requests them.

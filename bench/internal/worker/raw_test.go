@@ -291,3 +291,18 @@ func TestDamageIsFound(t *testing.T) {
 		t.Errorf("%+v", reports)
 	}
 }
+
+func TestPassReceivesAllThatWaitsUpToTheWindows(t *testing.T) {
+	p := newRawNet(2).ports[0]
+	h, err := newRawHost(&Assignment{Plan: Plan{Workload: Workload{Subject: Sockets, Senders: 2, Size: 64}, Site: Site{Hosts: 2}}, Host: 1}, p)
+	testenv.Must(t, err)
+	h.t = &Schedule{}
+	h.over = true
+	windows := 2 * int(h.window)
+	for waiting, left := range map[int]int{windows - 1: 0, 3 * windows: 2 * windows} {
+		p.queue = make([]batch.Received, waiting)
+		if _, err := h.pass(make([]batch.Received, 2)); err != nil || len(p.queue) != left {
+			t.Errorf("%d of %d arrivals are left, want %d; the error is %v", len(p.queue), waiting, left, err)
+		}
+	}
+}
