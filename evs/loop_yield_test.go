@@ -1,5 +1,3 @@
-//go:build !exported
-
 package evs_test
 
 import (

@@ -1,5 +1,3 @@
-//go:build !exported
-
 package replica_test
 
 import (
