@@ -257,14 +257,19 @@ func (m machine) keepsDaemon(t *testing.T, script string) result {
 // restartsThird runs a script on the third machine, and waits until the daemon has restarted and the cluster is whole.
 func (s *site) restartsThird(t *testing.T, script string) {
 	t.Helper()
-	m := s.third
+	s.third.restarts(t, script)
+	s.onAll(t, "stampede wait --members 3 --timeout 5m")
+}
+
+// restarts runs a script, and waits until the daemon has restarted.
+func (m machine) restarts(t *testing.T, script string) {
+	t.Helper()
 	before := m.daemon(t)
 	m.run(t, script)
 	m.Await(t, "the daemon has restarted after "+script, func() bool {
 		now := m.run(t, showDaemon).stdout
 		return now != before && now != "0" && m.run(t, showJobs).stdout == ""
 	})
-	s.onAll(t, "stampede wait --members 3 --timeout 5m")
 }
 
 func (m machine) wantNoDaemon(t *testing.T) {
