@@ -63,7 +63,7 @@ func (s *script) dial(_ context.Context, _, endpoint string) (net.Conn, error) {
 	s.dials = append(s.dials, time.Since(s.began))
 	behaviour := s.behaviours[endpoint][s.turns[endpoint]%len(s.behaviours[endpoint])]
 	s.turns[endpoint]++
-	answer := new(port.Welcome).Append(nil)
+	answer := (&port.Welcome{Last: port.TakesBatches}).Append(nil)
 	var delay time.Duration
 	switch {
 	case strings.HasPrefix(behaviour, "down"):
