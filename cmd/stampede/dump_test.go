@@ -22,9 +22,9 @@ func TestDump(t *testing.T) {
 		stdout []string
 		stderr []string
 	}{
-		{nil, 45, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2", " debts [0 255 31]\n"},
+		{nil, 43, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2", " debts [0 255 31]\n"},
 			[]string{"7 datagrams are encrypted: --key decrypts them\n", "left out: 1 UDP datagrams of other protocols\n"}},
-		{[]string{"--key", key}, 45, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
+		{[]string{"--key", key}, 43, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
 		{[]string{"--fields"}, 0, []string{" 24      shares\n", "  debts\n", "   least_released       45 "}, nil},
 	} {
 		o := run(t, append([]string{"dump", sampleCapture}, c.arg...)...)
@@ -71,7 +71,7 @@ func TestDumpWritesACorpus(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	o := run(t, "dump", "--corpus", dir, sampleCapture)
 	seeds, _ := filepath.Glob(filepath.Join(dir, "*"))
-	if o.status != 0 || o.stdout != "" || len(seeds) < 15 || len(seeds) > 30 || !strings.Contains(o.stderr, " seeds of 45 datagrams are in ") {
+	if o.status != 0 || o.stdout != "" || len(seeds) < 15 || len(seeds) > 30 || !strings.Contains(o.stderr, " seeds of 43 datagrams are in ") {
 		t.Fatalf("%d seeds, %+v", len(seeds), o)
 	}
 	if o := run(t, append([]string{"dump"}, seeds...)...); o.status != 0 || strings.Count(o.stdout, "\n") != len(seeds) || o.stderr != "" {
