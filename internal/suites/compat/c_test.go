@@ -18,7 +18,8 @@ func (r *release) testC(t *testing.T) {
 	sources := filepath.Join(r.dir, "evs/libevs")
 	output(t, sources, "make", "-s", "B="+older)
 	newer := r.once("libevs", func(to string) { output(t, filepath.Join(r.root, "evs/libevs"), "make", "-s", "B="+to) })
-	output(t, dir, "abidiff", "--no-added-syms", "--headers-dir1", filepath.Join(sources, "include"),
+	output(t, dir, "abidiff", "--no-added-syms", "--suppressions", filepath.Join(r.root, "internal/suites/compat/testdata/libevs.abignore"),
+		"--headers-dir1", filepath.Join(sources, "include"),
 		"--headers-dir2", filepath.Join(r.root, "evs/libevs/include"), "older/libevs.so", filepath.Join(newer, "libevs.so"))
 
 	for _, programs := range []string{"examples/*.c", "test/*.c"} {
