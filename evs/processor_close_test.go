@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"stampede/evs"
@@ -111,4 +112,32 @@ func TestCloseInServeReportsTheUnsentMessage(t *testing.T) {
 			t.Errorf("Close returns %v", closed)
 		}
 	})
+}
+
+// A common end: a goroutine calls Leave after a signal, that makes a send fail, and main returns through a deferred Close.
+func TestCloseLetsLeaveFinish(t *testing.T) {
+	for _, cutOff := range []bool{false, true} {
+		evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+			ps := startSimulated(t, c, 3, evs.Limits{})
+			sender, receiver := newHandle(t, ps[0], testGroup), newHandle(t, ps[2], testGroup)
+			time.Sleep(time.Second)
+			received := make(chan int, 1)
+			go func() { received <- countUntilChange(t, receiver) }()
+			if cutOff {
+				c.Partition(2, 3)
+			}
+			const messages = 3000
+			for range messages {
+				must(t, sender.McastJoined(t.Context(), evs.Agreed, make([]byte, 100)))
+			}
+			left := make(chan error, 1)
+			go func() { left <- ps[0].Leave(t.Context()) }()
+			synctest.Wait()
+			closed := ps[0].Close()
+			err, n := <-left, <-received
+			if cutOff && (closed != evs.ErrUnconfirmed || err == nil) || !cutOff && (closed != nil || err != nil || n != messages) {
+				t.Errorf("cut off: %v. Leave returns %v, Close %v, and %d of %d messages have arrived", cutOff, err, closed, n, messages)
+			}
+		})
+	}
 }
