@@ -19,6 +19,7 @@ struct answers {
 	struct answer answer;
 	struct buffer body;   /* the body of answer */
 	counter daemon_taken; /* unconfirmed messages that the daemon has accepted, as its bye or a flush shows */
+	bool doubted;         /* atomic: the bye has the flag IPC_MAY_HAVE_LOST */
 };
 
 /* answers_expect returns the id for a new request. The answers to earlier requests are dropped from now on. */
@@ -30,7 +31,9 @@ uint32_t answers_expect(struct answers *in);
  * at the expected answer and returns CS_OK; the body is valid until answers_expect.
  */
 cs_error_t answers_read(struct answers *in, struct answer *a);
-void answers_read_bye(struct answers *in, int64_t deadline); /* waits for the reason why the daemon ends the connection */
+
+/* answers_read_bye waits for the reason why the daemon ends the connection. It returns false if the deadline comes first. */
+bool answers_read_bye(struct answers *in, int64_t deadline);
 
 /* The welcome comes with descriptors, so its reader uses these two functions. */
 void *answer_space(struct answers *in, size_t *size);         /* where to read to; NULL if there is no memory */
