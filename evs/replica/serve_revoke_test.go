@@ -127,6 +127,34 @@ func TestFewConnectionsAskAgainAtATime(t *testing.T) {
 	})
 }
 
+func TestHungAccessCallsEndTheirConnectionsAndLetOthersAsk(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		const hung = 4
+		var revoked atomic.Bool
+		var asked atomic.Int32
+		_, o := openHerald(t, c, func(conn net.Conn) replica.Access {
+			if !revoked.Load() {
+				return replica.AllowAll(conn)
+			}
+			if asked.Add(1) <= hung {
+				<-t.Context().Done()
+			}
+			return replica.Access{}
+		})
+		var clients []*client.Client
+		for range hung + 2 {
+			clients = append(clients, connectAndCall(t, o))
+		}
+		revoked.Store(true)
+		time.Sleep(2 * afterRecheck)
+		for i, outside := range clients {
+			if _, err := outside.Call(t.Context(), []byte("second")); !errors.Is(err, client.ErrDenied) {
+				t.Errorf("Call of client %d returns %v", i, err)
+			}
+		}
+	})
+}
+
 // selfSigned returns settings for both ends of a connection. Their certificate is valid for some time.
 func selfSigned(t *testing.T, valid time.Duration) *tls.Config {
 	public, private, err := ed25519.GenerateKey(nil)
