@@ -28,6 +28,23 @@ func TestFlagsTakeHostNames(t *testing.T) {
 	}
 }
 
+func TestOnlyAVersionBelowTheDefaultCausesAWarning(t *testing.T) {
+	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
+	defer log.SetOutput(log.Writer())
+	for arg, want := range map[string]bool{"-max-version=1": true, "-max-version=2": false, "-max-version=3": false, "-detect=1s": false} {
+		flag.CommandLine = flag.NewFlagSet("lock", flag.PanicOnError)
+		s := New("lock")
+		s.VersionsWithDefault(0, 3, 2)
+		flag.CommandLine.Parse([]string{arg})
+		var logged strings.Builder
+		log.SetOutput(&logged)
+		err := s.Run(nothing{}, nil) // It fails at once, because -id is missing.
+		if !errors.Is(err, errFlags) || strings.Contains(logged.String(), "known fault") != want {
+			t.Errorf("%s: %v, and the log has %q", arg, err, &logged)
+		}
+	}
+}
+
 func TestOnlyAnEmptyDataFlagCausesAWarning(t *testing.T) {
 	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
 	defer log.SetOutput(log.Writer())
