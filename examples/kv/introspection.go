@@ -95,7 +95,11 @@ func listCommands(args [][]byte) []byte {
 		if len(args) != 3 || name(args) != "filterby" || !slices.Contains([]string{"pattern", "module", "aclcat"}, name(args[1:])) {
 			return failure(errSyntax)
 		}
-		names = slices.DeleteFunc(names, func(n string) bool { return name(args[1:]) != "pattern" || !match(name(args[2:]), n) })
+		if problem := patternProblem(args[2]); problem != "" {
+			return failure("%s", problem)
+		}
+		pattern := newMatcher(name(args[2:]))
+		names = slices.DeleteFunc(names, func(n string) bool { return name(args[1:]) != "pattern" || !pattern.match(n) })
 	}
 	r.list(names)
 	return r.reply
@@ -161,11 +165,20 @@ func (c *conn) config(sub string, args [][]byte) []byte {
 	}
 	switch sub {
 	case "get":
-		maps.DeleteFunc(settings, func(setting, _ string) bool {
-			return !slices.ContainsFunc(args, func(pattern []byte) bool { return match(strings.ToLower(string(pattern)), setting) })
-		})
-		b := c.appendPairs(nil, len(settings))
-		for _, setting := range slices.Sorted(maps.Keys(settings)) {
+		found := map[string]bool{}
+		for _, word := range args {
+			if problem := patternProblem(word); problem != "" {
+				return failure("%s", problem)
+			}
+			pattern := newMatcher(strings.ToLower(string(word)))
+			for setting := range settings {
+				if pattern.match(setting) {
+					found[setting] = true
+				}
+			}
+		}
+		b := c.appendPairs(nil, len(found))
+		for _, setting := range slices.Sorted(maps.Keys(found)) {
 			b = redcon.AppendBulkString(redcon.AppendBulkString(b, setting), settings[setting])
 		}
 		return b

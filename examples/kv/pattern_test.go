@@ -1,6 +1,7 @@
 package main
 
 import (
+	"math/rand/v2"
 	"strings"
 	"testing"
 )
@@ -57,8 +58,9 @@ func TestPatterns(t *testing.T) {
 		{`*[`, ``},
 	} {
 		var got []string
+		m := newMatcher(c.pattern)
 		for _, key := range keys {
-			if match(c.pattern, key) {
+			if m.match(key) {
 				got = append(got, key)
 			}
 		}
@@ -70,7 +72,66 @@ func TestPatterns(t *testing.T) {
 
 // A pattern with many stars takes no more time than its length and that of the key need.
 func TestPatternWithManyStars(t *testing.T) {
-	if match(strings.Repeat("a*", 1000)+"b", strings.Repeat("a", 100_000)) {
+	if newMatcher(strings.Repeat("a*", 1000) + "b").match(strings.Repeat("a", 100_000)) {
 		t.Error("there is no b")
+	}
+}
+
+// A matcher that tried the pattern at each byte of the key in turn would take 10^10 steps.
+func TestLongPatternReadsALongKeyOnce(t *testing.T) {
+	m := newMatcher("*" + strings.Repeat("a", 10_000) + "b")
+	if key := strings.Repeat("a", 1<<20); m.match(key) || !m.match(key[:10_000]+"b") || m.match(key[:9_999]+"b") {
+		t.Error("only a key that ends with 10,000 a and one b matches")
+	}
+}
+
+// matchesByBacktracking is the rule of all releases, whose logs must give the same replies.
+func matchesByBacktracking(pattern, key string) bool {
+	if key == "" {
+		return pattern == "" || pattern == "*"
+	}
+	rest, tried := "", "" // the pattern after the last *, and the key from where it was last tried
+	for key != "" {
+		if after, found := strings.CutPrefix(pattern, "*"); found {
+			pattern, rest, tried = after, after, key
+			continue
+		}
+		if pattern != "" {
+			if n, ok := matchByte(pattern, key[0]); ok {
+				pattern, key = pattern[n:], key[1:]
+				continue
+			}
+		}
+		if tried == "" {
+			return false
+		}
+		tried = tried[1:]
+		pattern, key = rest, tried
+	}
+	return strings.Trim(pattern, "*") == ""
+}
+
+func TestMatcherAgreesWithBacktracking(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	text := func(alphabet string) string {
+		var b strings.Builder
+		for range random.IntN(7) {
+			c := string(alphabet[random.IntN(len(alphabet))])
+			if c == "L" { // This moves the states across the words of a set.
+				c = strings.Repeat("a", 62)
+			}
+			b.WriteString(c)
+		}
+		return b.String()
+	}
+	for range 20_000 {
+		pattern := text(`aabL***?[]^-\`)
+		m := newMatcher(pattern)
+		for range 10 {
+			key := text(`aaabL*]\`)
+			if got, want := m.match(key), matchesByBacktracking(pattern, key); got != want {
+				t.Fatalf("%q matches %q: %v, want %v", key, pattern, got, want)
+			}
+		}
 	}
 }

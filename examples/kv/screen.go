@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// maxPattern limits a pattern from its first * or [ on, in bytes. Matching may read that part again for each byte of each key,
-// and all clients wait meanwhile.
+// maxPattern limits a pattern from its first * or [ on, in bytes. The time for each key grows with that part, and all
+// clients wait meanwhile.
 const maxPattern = 256
 
 // screen returns the error for a known command that must not reach the store, or "". The store cannot refuse these
