@@ -158,7 +158,7 @@ func TestMinority(t *testing.T) {
 	s, address := open(t, 1, 2, 3)
 	s.timeout = time.Millisecond
 	for _, command := range []string{"SET a 1", "GET a"} {
-		if got := dial(t, address).do(t, strings.Fields(command)...); !strings.HasPrefix(got, "-CLUSTERDOWN the command had no effect: ") {
+		if got := dial(t, address).do(t, strings.Fields(command)...); !strings.HasPrefix(got, "-CLUSTERDOWN: the command had no effect: ") {
 			t.Errorf("%s: %q", command, got)
 		}
 	}
@@ -167,40 +167,67 @@ func TestMinority(t *testing.T) {
 	}
 }
 
-// go-redis repeats a whole pipeline if its first reply begins with CLUSTERDOWN and a space.
-func TestOnlyACommandThatHasComeAloneInvitesARepetition(t *testing.T) {
+// go-redis repeats a whole pipeline if its first reply begins with CLUSTERDOWN and a space, and that command can arrive alone.
+func TestNoRefusalInvitesARepetition(t *testing.T) {
 	s, address := open(t, 1, 2, 3)
 	s.timeout = time.Millisecond
 	s.down.Store(new("no majority"))
-	for commands, want := range map[string]string{
-		"INCR a\r\n":           "-CLUSTERDOWN ",
-		"PING\r\n":             "-CLUSTERDOWN ",
-		"INCR a\r\nINCR a\r\n": "-CLUSTERDOWN: ",
-		"PING\r\nINCR a\r\n":   "-CLUSTERDOWN: ",
-		"INCR a\r\nIN":         "-CLUSTERDOWN: ",
-		"INCR a" + strings.Repeat(" ", readBytes-8) + "\r\nINCR a\r\n": "-CLUSTERDOWN: ", // the second one is still unread
-	} {
+	for _, commands := range []string{"INCR a\r\n", "PING\r\n", "INCR a\r\nINCR a\r\n", "PING\r\nINCR a\r\n"} {
 		c := dial(t, address)
 		c.send(t, []byte(commands))
-		if got, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(got, want) {
-			t.Errorf("%.30q: %q, %v; want %q", commands, got, err, want)
+		if got, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(got, "-CLUSTERDOWN: ") {
+			t.Errorf("%q: %q, %v", commands, got, err)
 		}
 	}
 }
 
-func TestRefusalCoversTheWaitingInputAndNoMore(t *testing.T) {
-	s, _ := open(t, 1)
+// connect returns both ends of a connection that nothing serves yet.
+func connect(t *testing.T, s *server) (*client, *conn) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	testenv.Must(t, err)
 	defer l.Close()
 	c := dial(t, l.Addr().String())
 	accepted, err := l.Accept()
 	testenv.Must(t, err)
-	defer accepted.Close()
+	t.Cleanup(func() { accepted.Close() })
+	return c, &conn{server: s, output: &output{Conn: accepted, unsent: &s.unsent, most: s.memory}}
+}
+
+func TestPipelineWithPausesWaitsOnlyOnceInAnOutage(t *testing.T) {
+	s, _ := open(t, 1, 2, 3)
+	c, served := connect(t, s)
+	served.batch.reset()
+	s.timeout = time.Millisecond
+	_, err := served.handleAll([]byte("INCR a\r\n"))
+	testenv.Must(t, err)
+	s.timeout = time.Hour
+	if !served.refusesAtOnce() {
+		t.Fatal("the next command would wait again")
+	}
+	go served.handleAll([]byte("INCR a\r\n"))
+	in := bufio.NewReader(c)
+	for range 2 {
+		if got, err := in.ReadString('\n'); !strings.HasPrefix(got, "-"+noEffect) {
+			t.Errorf("%q, %v", got, err)
+		}
+	}
+	if (&conn{server: s, failedAt: time.Now().Add(-s.timeout)}).refusesAtOnce() {
+		t.Error("a failure of long ago still counts")
+	}
+}
+
+func TestRefusalCoversTheWaitingInputAndNoMore(t *testing.T) {
+	s, address := open(t, 1)
+	if got := dial(t, address).do(t, "DEL", "a"); got != ":0\r\n" { // The service is available from here on.
+		t.Fatal(got)
+	}
+	c, served := connect(t, s)
+	served.failedAt = time.Now()
+	served.hasBacklog = true
 	const count = 3000 // more than one read takes
 	c.send(t, []byte(strings.Repeat("INCR a\r\n", count)+"READONLY\r\nGET a\r\n"))
-	go (&conn{server: s, output: &output{Conn: accepted, unsent: &s.unsent, most: s.memory}, refusal: noEffect + "test"}).serve()
-	want := strings.Repeat("-"+noEffect+"test\r\n", count) + "+OK\r\n$-1\r\n"
+	go served.serve()
+	want := strings.Repeat("-"+noEffect+errAfterFailure.Error()+"\r\n", count) + "+OK\r\n$-1\r\n"
 	got := make([]byte, len(want))
 	if _, err := io.ReadFull(c, got); err != nil || string(got) != want {
 		t.Fatalf("the replies end in %q, %v", got[len(got)-100:], err)

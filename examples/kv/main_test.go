@@ -71,7 +71,7 @@ func TestKill(t *testing.T) {
 			count++
 			got := c.do(t, "INCR", "n")
 			// A replica that has been alone since its start refuses commands.
-			for ; strings.HasPrefix(got, "-"+noEffectAlone) && ctx.Err() == nil; got = c.do(t, "INCR", "n") {
+			for ; strings.HasPrefix(got, "-"+noEffect) && ctx.Err() == nil; got = c.do(t, "INCR", "n") {
 				time.Sleep(10 * time.Millisecond)
 			}
 			if want := fmt.Sprintf(":%d\r\n", count); got != want {
