@@ -15,7 +15,7 @@ import (
 )
 
 // Formatter formats a stream of events, one on each line. Most messages have the groups and the time of the one before, so it
-// keeps their texts, and then allocates nothing. The zero value is ready for use.
+// keeps their texts. Such a message needs no allocation if its payload is plain ASCII. The zero value is ready for use.
 type Formatter struct {
 	groups     []evs.Group // groups of the last message
 	groupsText string      // their names, separated by commas
