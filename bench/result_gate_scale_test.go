@@ -62,3 +62,29 @@ func totalAllocated() int64 {
 	runtime.ReadMemStats(&m)
 	return int64(m.TotalAlloc)
 }
+
+// A run of CSV that gets no partner counts as having other settings, and then its regression would not show.
+func TestComparisonFailsIfTooManyRunsOfCSVHaveOtherNames(t *testing.T) {
+	testenv.NotShort(t)
+	const n = 460
+	runs := func(suite string, lastRate float64) (results []Result) {
+		for i := range n {
+			s := Default()
+			s.Suite, s.Name, s.Buffer = suite, fmt.Sprint("flood ", i), 1<<20+i
+			rate := 1e6
+			if i == n-1 {
+				rate = lastRate
+			}
+			results = append(results, resultOf(s, rate, 0))
+		}
+		return results
+	}
+	var file strings.Builder
+	testenv.Must(t, writeCSV(&file, runs("quick", 1e6)))
+	earlier, err := parseResults([]byte(file.String()))
+	testenv.Must(t, err)
+	c := (&Gate{Tolerance: 20, earlier: earlier}).compare(runs("", 1e3))
+	if err := c.err(); err == nil || !strings.Contains(err.Error(), "JSON") {
+		t.Errorf("the error is %v, with %d regressions in %d rows", err, c.regressions, len(c.rows))
+	}
+}
