@@ -141,3 +141,21 @@ func TestCloseLetsLeaveFinish(t *testing.T) {
 		})
 	}
 }
+
+func TestCloseInServeReportsWhatLeaveHasNotSent(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		p := startSimulated(t, c, 2, evs.Limits{})[0]
+		h := newHandle(t, p, testGroup)
+		var closed error
+		h.Serve(t.Context(), func([]evs.Event) error {
+			must(t, h.TryMcastJoined(evs.Agreed, []byte("last")))
+			go p.Leave(t.Context())
+			synctest.Wait()
+			closed = p.Close()
+			return io.EOF
+		})
+		if closed != evs.ErrUnconfirmed {
+			t.Errorf("Close returns %v", closed)
+		}
+	})
+}
