@@ -65,13 +65,13 @@ func TestUnitsAreGoodToSystemd(t *testing.T) {
 	}
 	dir := t.TempDir()
 	var paths []string
-	for _, name := range []string{"stampede.service", "stampede.socket", "kv.service"} {
+	for _, name := range []string{"stampede.service", "stampede.socket", "kv.service", "standby.service"} {
 		text, err := os.ReadFile(filepath.Join(unitDir, name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(strings.NewReplacer("/usr/local/bin/stampede", self, "/usr/local/bin/kv", self).Replace(string(text))), 0o600); err != nil {
+		if err := os.WriteFile(path, []byte(strings.NewReplacer("/usr/local/bin/stampede", self, "/usr/local/bin/kv", self, "/usr/local/bin/standby", self).Replace(string(text))), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		paths = append(paths, path)

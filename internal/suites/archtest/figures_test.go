@@ -111,10 +111,10 @@ func TestDifferenceIsClaimedOnlyIfAllRoundsAgree(t *testing.T) {
 func TestLeadWithinTheNoiseIsCalledThat(t *testing.T) {
 	ours := rounds{10, 20, 30}
 	for want, theirs := range map[string]rounds{
-		"19/s":                {9, 19, 29},
-		"21/s":                {11, 21, 31},
-		"12/s (within noise)": {11, 12, 13},
-		unknown:               nil,
+		"19/s": {9, 19, 29},
+		"21/s": {11, 21, 31},
+		"12/s (within the noise of Stampede's figure)": {11, 12, 13},
+		unknown: nil,
 	} {
 		if got := theirs.rivalOf("/s", ours); got != want {
 			t.Errorf("%v is shown as %q, want %q", theirs, got, want)
@@ -303,7 +303,7 @@ func (r rounds) rivalOf(unit string, ours rounds) string {
 	case high == 0:
 		return unknown
 	case low <= 1 && high >= 1:
-		return text + " (within noise)"
+		return text + " (within the noise of Stampede's figure)"
 	}
 	return text
 }
