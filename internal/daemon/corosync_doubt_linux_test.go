@@ -239,3 +239,42 @@ func TestStopOfTheDaemonDoesNotEndADoubt(t *testing.T) {
 		}
 	})
 }
+
+// The other hosts commit the messages of the merged ring, so no handle may get them while its process is not quorate.
+// pmxcfs has two handles, and leaves its group if a write arrives then.
+func TestAllHandlesOfAProcessWaitForTheEndOfItsDoubt(t *testing.T) {
+	for name, inFlight := range map[string][]string{"one handle in doubt": nil, "both in doubt": {"also in flight"}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				o := newOutage(t)
+				second, bystander := o.library(abi.LibraryCPG, 1), o.library(abi.LibraryCPG, 2)
+				peer := o.other.library(abi.LibraryCPG, 1)
+				for _, x := range []*library{second, bystander, peer} {
+					x.call(abi.CallCPGJoin, "second")
+				}
+				second.eventsFor(time.Second)
+				o.library(abi.LibraryCPG, 1) // The program never dispatches this handle, which must not prolong the doubt.
+
+				o.program.send("before")
+				o.program.wantMessage([]byte("before"))
+				bystander.eventsFor(instant)
+				o.cut.Store(int32(o.id))
+				o.program.send("in flight")
+				for _, m := range inFlight {
+					second.send(m)
+				}
+				time.Sleep(2 * cutToken)
+				o.heal()
+				peer.send("later")
+
+				o.watcher.wantQuorate(instant, false)
+				second.wantEvents(time.Second, append(inFlight, "[2]", "[3]")...)
+				bystander.wantEvents(time.Second, append(inFlight, "[2]", "[3]", "later")...)
+				o.watcher.wantQuorate(instant)
+				o.program.wantEvents(time.Second, "in flight", "[1]", "[2]")
+				o.watcher.wantQuorate(instant, true)
+				second.wantEvents(instant, "later")
+			})
+		})
+	}
+}
