@@ -5,24 +5,20 @@ import (
 	"stampede/internal/friend"
 )
 
-// chooseImplicitKey decides who can join a daemon that has neither a key nor insecure, and so stays on loopback:
-//
-//	with --dev                        the processors of its user
-//	without port, peers or multicast  nobody
-//	otherwise                         all users, because the daemons of such a cluster may run under several accounts and versions
-func chooseImplicitKey(c *evs.Config, dev bool) {
-	if dev || c.KeyFile != "" || c.Secret != nil || c.Insecure {
-		return
-	}
-	expectsOthers := c.Bind.Port() != 0 || c.Multicast.IsValid() || len(c.Peers)+len(c.PeerNames)+len(c.Links) > 0
-	friend.Field(c).InClear = expectsOthers
-	friend.Field(c).Alone = !expectsOthers
+// A daemon that has neither a key nor insecure stays on loopback, and encrypts with the key of its user, as every such
+// processor does. If it expects no others, the key of its process is enough, so it needs no writable directory.
+
+// userKey is the name under which a reload reports that the daemon needs the other of these two keys.
+const userKey = "the key of the user"
+
+func isKeyless(c *evs.Config) bool { return c.KeyFile == "" && c.Secret == nil && !c.Insecure }
+
+// expectsOthers reports whether a processor looks for others, or listens at a port that they can list.
+func expectsOthers(c *evs.Config) bool {
+	return c.Bind.Port() != 0 || c.Multicast.IsValid() || len(c.Peers)+len(c.PeerNames)+len(c.Links) > 0
 }
 
-// warnOfOtherUsers says so if chooseImplicitKey has left the daemon open to all users.
-func (s *service) warnOfOtherUsers(c *evs.Config) {
-	if friend.Field(c).InClear {
-		s.logger.Warn("without a key, every user of this machine can join the cluster and read its messages: " +
-			"make one with stampede keygen, and set key on all daemons")
-	}
+// chooseImplicitKey chooses between the key of the user and that of the process.
+func chooseImplicitKey(c *evs.Config) {
+	friend.Field(c).Alone = isKeyless(c) && !expectsOthers(c)
 }

@@ -374,7 +374,7 @@ func TestDaemonWhoseIDIsTaken(t *testing.T) {
 	cmd, _, _ := aDaemon(t, "")
 	cmd.Args = append(cmd.Args, "--cluster", cluster, "--bind", all[0].String(),
 		"--peers", all[1].String(), "--expect", "2", "--start-together") // a daemon in service would stay
-	p, err := evs.New(evs.Config{Cluster: cluster, ID: 1, Bind: all[1], Peers: all[:1], Insecure: true})
+	p, err := evs.New(evs.Config{Cluster: cluster, ID: 1, Bind: all[1], Peers: all[:1]})
 	if err == nil {
 		err = p.Start(t.Context())
 	}

@@ -41,7 +41,7 @@ func TestCrowdOfAnotherUser(t *testing.T) {
 	w := watch(t, cmd)
 	w.await(t, "msg=ready")
 	go w.end()
-	other := serveDaemon(t, evs.Config{Cluster: cluster, ID: 2, Bind: at[1], Peers: []netip.AddrPort{at[0]}, Insecure: true, FailureTimeout: 10 * time.Second}, daemon.ServerOptions{})
+	other := serveDaemon(t, evs.Config{Cluster: cluster, ID: 2, Bind: at[1], Peers: []netip.AddrPort{at[0]}, FailureTimeout: 10 * time.Second}, daemon.ServerOptions{})
 	succeeds(t, "wait", "--timeout", "5m", "--members", "2", "--socket", socket)
 
 	group := evs.GroupNamed("busy")

@@ -25,10 +25,11 @@ func (r *release) testVoters(t *testing.T) {
 		addresses = append(addresses, port.String())
 	}
 	cluster := "voters " + addresses[0] // an ID may run only once on a host, in each cluster
+	output(t, dir, r.older, "keygen", "key")
 	socket := func(id int) string { return filepath.Join(dir, fmt.Sprint("socket", id)) }
 	for i, program := range []string{r.newer, r.older, r.newer, r.older} {
 		settings := filepath.Join(dir, fmt.Sprint(i+1, ".toml"))
-		text := fmt.Sprintf("cluster = %q\nid = %d\nbind = %q\npeers = [\"%s\"]\ndetect = \"20s\"\n[daemon]\nsocket = %q\n",
+		text := fmt.Sprintf("cluster = %q\nid = %d\nbind = %q\npeers = [\"%s\"]\nkey = \"key\"\ndetect = \"20s\"\n[daemon]\nsocket = %q\n",
 			cluster, i+1, addresses[i], strings.Join(addresses, `", "`), socket(i+1))
 		testenv.Must(t, os.WriteFile(settings, []byte(text), 0o600))
 		start(t, program, "daemon", "--config", settings)
