@@ -20,7 +20,7 @@ var ownKeys = strings.Fields(`id start-together bind interface ttl dscp peers mt
 
 func TestEachSettingIsKnownToBeSharedOrNot(t *testing.T) {
 	for key := range startValues(conf.New()) {
-		isOwn := slices.Contains(ownKeys, key) || strings.HasPrefix(key, "daemon.")
+		isOwn := slices.Contains(ownKeys, key) || key == userKey || strings.HasPrefix(key, "daemon.")
 		if isShared := daemon.AdviseRestart([]string{key}, false) != ""; isOwn == isShared {
 			t.Errorf("%s must be either in ownKeys or in sharedKeys of package daemon", key)
 		}
