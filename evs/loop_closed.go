@@ -6,9 +6,10 @@ import (
 	"stampede/batch"
 )
 
-// Another goroutine than its reader may close a handle. So the events of the last receiving call stay pinned until the next
-// one. But a reader that has itself closed its handle never calls again, and nothing tells the two apart. Therefore only the
-// newest closed handles keep their pins, up to about one history of memory. Handles that read the same messages share it.
+// One goroutine may close a handle while another still reads its payloads. So the events of the last receiving call stay
+// pinned until the next call. But if the reader has closed the handle itself, that call never comes, and the processor cannot
+// tell the two cases apart. Therefore only the most recently closed handles keep their pins, up to about
+// Limits.HistoryBytes in all. Memory that several handles pin counts once.
 
 // closedHandles are the closed handles whose programs may still be reading. Only the loop uses it.
 type closedHandles struct {
