@@ -26,8 +26,9 @@ const (
 	maxYieldPause = int64(time.Second)
 )
 
-// yieldPause suspends the yields while a goroutine computes. That keeps the thread for a whole time slice, so yielding
-// after each portion would starve the flood. One long yield proves nothing, because the kernel may have preempted the process.
+// yieldPause suspends the yields while another goroutine computes. Such a goroutine keeps the thread for a whole time slice,
+// so frequent yields would starve a flood. The pause begins after two long yields in a row, because a single one may only
+// mean that the kernel has preempted the process.
 type yieldPause struct {
 	until   int64 // time (ns) before which the loop does not yield
 	wasLong bool  // whether the last yield took more than longYield
@@ -35,7 +36,7 @@ type yieldPause struct {
 
 func (p *yieldPause) isDue(now int64) bool { return now >= p.until }
 
-// note notes when a yield has begun and ended.
+// note records when a yield has begun and ended.
 func (p *yieldPause) note(began, ended int64) {
 	took := ended - began
 	isLong := took > longYield
