@@ -1,11 +1,14 @@
 package daemon
 
 import (
+	"context"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"stampede/evs"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -53,7 +56,7 @@ func TestNodeClientReadsAnswersAfterAFailedWrite(t *testing.T) {
 		fs.readFileSync(0);
 		const results = await Promise.allSettled([first, c.send('g', 'after')]);
 		console.log(...results.map((r) => r.status));
-		c.close();
+		await c.close();
 	})`
 	r := newRig(t, ServerOptions{})
 	c := exec.CommandContext(testenv.Context(t), "node", "-e", program)
@@ -66,5 +69,39 @@ func TestNodeClientReadsAnswersAfterAFailedWrite(t *testing.T) {
 	in.Close()
 	if got, err := out.ReadString('\n'); got != "fulfilled rejected\n" {
 		t.Errorf("the sends before and after the stop: %q, %v", got, err)
+	}
+}
+
+// The daemon accepts the message while it waits for a program that never comes, so its stop loses that message.
+func TestNodeClientReportsALossAtClosing(t *testing.T) {
+	testenv.Real(t)
+	testenv.NeedLinux(t)
+	testenv.NeedCommand(t, "node")
+	t.Parallel()
+	const program = `require('../../examples/node/stampede.js').connect().then(async (c) => {
+		const fs = require('node:fs');
+		await c.send('g', 'accepted');
+		fs.writeSync(1, 'sent\n');
+		fs.readFileSync(0);
+		await c.close().then(() => console.log('closed'), (e) => console.log(e.message));
+	})`
+	dir := t.TempDir()
+	socket := filepath.Join(dir, "s")
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	o := Options{Config: evs.Config{ID: 1, Cluster: dir}, Listener: testenv.ListenUnix(t, socket), FirstClients: []string{"absent"}}
+	ended := make(chan error, 1)
+	go func() { ended <- Run(ctx, o) }()
+	c := exec.CommandContext(testenv.Context(t), "node", "-e", program)
+	c.Env = append(os.Environ(), "STAMPEDE_SOCKET="+socket)
+	in, out := testenv.Pipes(t, c)
+	defer c.Wait()
+	_, err := out.ReadString('\n')
+	must(t, err)
+	stop()
+	must(t, <-ended)
+	in.Close()
+	if got, err := out.ReadString('\n'); !strings.Contains(got, "may be lost") {
+		t.Errorf("closing says %q, %v", got, err)
 	}
 }

@@ -21,5 +21,5 @@ connect().then(async (client) => {
   const results = await Promise.allSettled(Array.from({ length: pause ? 1 : 16 }, () => send(client)));
   console.log(results[0].reason?.message ?? 'done');
   if (ending === 'exit') process.exit(0);
-  client.close();
+  await client.close().catch((error) => console.log(error.message));
 });
