@@ -27,8 +27,9 @@ type roundID struct {
 	Number uint64
 }
 
-// A report describes the book of a copy.
+// A report describes the book of a copy, and says whether its daemon has the quorum.
 type report struct {
+	Quorate bool
 	Trusted bool
 	Term    uint64
 	Orders  int
@@ -40,13 +41,11 @@ func (s *standby) begin(ctx context.Context, e evs.Event) error {
 	s.round = round{id: roundID{s.config.ID, e.Sender, e.Number}}
 	switch {
 	case len(s.members) == 0: // This copy has not seen its own join yet.
-	case !s.config.Quorate:
-		s.log.Print("waiting: no quorum; each daemon needs the setting expect")
 	case len(s.members) > s.copies:
 		s.log.Printf("waiting: %d programs are in the group standby, but -copies is %d", len(s.members), s.copies)
 	default:
 		s.round.reports = map[address]report{}
-		own := report{Trusted: s.trusted, Term: s.term, Orders: len(s.book.orders), Digest: s.book.digest()}
+		own := report{Quorate: s.config.Quorate, Trusted: s.trusted, Term: s.term, Orders: len(s.book.orders), Digest: s.book.digest()}
 		return s.send(ctx, evs.Safe, copiesGroup, message{Report: &own})
 	}
 	return nil
@@ -69,7 +68,7 @@ func (s *standby) collect(ctx context.Context, from address, r report) error {
 // decide chooses the book and the primary.
 func (s *standby) decide(ctx context.Context, reports map[address]report) error {
 	var best report
-	trusted := 0
+	trusted, quorate := 0, false
 	for _, m := range s.members {
 		r := reports[address{m.Processor.ID, m.Handle}]
 		if best.Digest == "" || cmp.Or(cmp.Compare(r.Term, best.Term), cmp.Compare(r.Orders, best.Orders)) > 0 {
@@ -78,6 +77,12 @@ func (s *standby) decide(ctx context.Context, reports map[address]report) error 
 		if r.Trusted {
 			trusted++
 		}
+		quorate = quorate || r.Quorate
+	}
+	// Daemons that expect different hosts can disagree about the quorum, but all copies must decide alike.
+	if !quorate {
+		s.log.Print("waiting: no quorum; each daemon needs the setting expect")
+		return nil
 	}
 	// Each answered order is in a majority of the books, so any majority has it, unless a copy has forgotten it.
 	// The quorum cannot tell that, because it counts daemons.

@@ -177,6 +177,16 @@ func TestAMinorityAnswersNothingAndCatchesUpAfterTheMerge(t *testing.T) {
 	})
 }
 
+// Host 1 expects too many, so it alone takes the configuration for not quorate.
+func TestACopyWithoutTheQuorumDoesNotStopTheOthers(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		testenv.Must(t, w.processors[1].SetExpected(evs.Expected{Count: 7}))
+		time.Sleep(time.Second)
+		w.wantAnswers(2, "gateway", 5, 10, 5)
+		w.wantBooks(1, 2, 3)
+	})
+}
+
 func TestARestartedCopyMakesNoMajorityWithAStaleOne(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.Partition(3)
