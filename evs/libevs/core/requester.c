@@ -12,8 +12,9 @@ bool requester_lock_within(struct requester *r, unsigned timeout_ms)
 	return pthread_mutex_timedlock(&r->lock, &end) == 0;
 }
 
-static cs_error_t wait_answer(struct sender *s, int64_t deadline, struct answer *a)
+cs_error_t requester_await(struct requester *r, int64_t deadline, struct answer *a)
 {
+	struct sender *s = r->sender;
 	cs_error_t err;
 	store(&s->answers->awaited, true);
 	while ((err = answers_read(s->answers, a)) == CS_ERR_NOT_EXIST && (err = sender_wait(s, FOR_ANSWER, deadline)) == CS_OK)
@@ -31,7 +32,7 @@ cs_error_t requester_call(struct requester *r, struct sending *m, unsigned timeo
 	while ((err = sender_send(s, m)) == CS_ERR_TRY_AGAIN && m->request.op != IPC_OP_MCAST && sender_wait(s, FOR_ROOM, deadline) == CS_OK)
 		;
 	if (err == CS_OK)
-		err = wait_answer(s, deadline, a);
+		err = requester_await(r, deadline, a);
 	else if (err == CS_ERR_LIBRARY)
 		answers_read_bye(s->answers, 0);
 	if (err != CS_OK)

@@ -19,4 +19,7 @@ bool requester_lock_within(struct requester *r, unsigned timeout_ms);
  */
 cs_error_t requester_call(struct requester *r, struct sending *m, unsigned timeout_ms, struct answer *a);
 
+/* requester_await waits for the answer to the last request, also after CS_ERR_TIMEOUT. It does not look at its status. */
+cs_error_t requester_await(struct requester *r, int64_t deadline, struct answer *a);
+
 #endif
