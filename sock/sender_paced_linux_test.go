@@ -55,16 +55,30 @@ func TestFirstBurstWaitsForARP(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		kind      Kind
+		isIPv6    bool
 		datagrams []*batch.Datagram
-	}{{"trains", Native, run(800, 1400, 0)}, {"singles", Native, singles(1000)}, {"portable", Portable, run(800, 1400, 0)}} {
+	}{
+		{"trains", Native, false, run(800, 1400, 0)},
+		{"singles", Native, false, singles(1000)},
+		{"portable", Portable, false, run(800, 1400, 0)},
+		{"IPv6", Native, true, run(800, 1400, 0)},
+	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newLab(t, 2)
-			s := openAt(t, &l.Hosts[0], Config{Kind: c.kind, Interface: lab.Interface})
-			peer := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+			from, to := l.Hosts[0].IPv4, l.Hosts[1].IPv4
+			if c.isIPv6 {
+				from, to = l.Hosts[0].IPv6, l.Hosts[1].IPv6
+			}
+			if !from.IsValid() {
+				testenv.Skip(t, "the kernel has no IPv6")
+			}
+			s := openAt(t, &l.Hosts[0], Config{Kind: c.kind, Interface: lab.Interface, Bind: netip.AddrPortFrom(from, 0)})
+			peer := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface, Bind: netip.AddrPortFrom(to, 0)})
+			load := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
 			mustIP(t, &l.Hosts[0], "neigh flush all")
 			mustIP(t, &l.Hosts[1], "route add 10.78.0.0/16 dev "+lab.Interface, "neigh add 10.78.0.1 lladdr 02:00:00:00:00:99 dev "+lab.Interface)
 			shape(t, &l.Hosts[1], "tbf", "rate", "400kbit", "burst", "2k", "limit", "100k")
-			mustSend(t, peer, batchOf(netip.MustParseAddrPort("10.78.0.1:9"), run(10, 1000, 0)...))
+			mustSend(t, load, batchOf(netip.MustParseAddrPort("10.78.0.1:9"), run(10, 1000, 0)...))
 			mustSend(t, s, batchOf(peer.Local(), c.datagrams...))
 			if got := collect(t, peer, len(c.datagrams)); len(got) != len(c.datagrams) {
 				t.Errorf("%d have arrived: %+v", len(got), s.Stats())
