@@ -48,7 +48,8 @@ func TestMetricsHaveWhatTheAlertsNeedAndNothingOfClients(t *testing.T) {
 		p, metrics := embed(t, c, 1, 1)
 		_, page := scrape(metrics)
 		for _, name := range regexp.MustCompile(`stampede_\w+`).FindAllString(string(alerts), -1) {
-			if !strings.HasPrefix(name, "stampede_replica_") && !strings.Contains(page, "# TYPE "+name+" ") {
+			isOfProcessor := !strings.HasPrefix(name, "stampede_replica_") && name != "stampede_disconnected_clients_total"
+			if isOfProcessor && !strings.Contains(page, "# TYPE "+name+" ") {
 				t.Errorf("the page lacks %s", name)
 			}
 		}
