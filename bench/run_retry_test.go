@@ -95,6 +95,7 @@ func TestEveryOutputHasTheNotes(t *testing.T) {
 	}
 	results[0].Tries, results[0].Repeated, results[0].missing = 2, []string{"port-taken"}, []string{"etcd-left-out"}
 	results[1].LackedCPU, results[1].SocketFallback = "others-ran", "no-rights"
+	results[1].noEffectIf(true, "socket", "no-rights")
 	results[2].Changes, results[2].Lost = 7, 5
 	results[2].withhold()
 	table := func(wide bool) func(io.Writer, []Result) error {
