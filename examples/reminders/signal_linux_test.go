@@ -19,7 +19,7 @@ func bootstrap(t *testing.T) *rig.Process {
 	start("2")
 	start("3")
 	rig.Await(t, "the bootstrap", func() error {
-		if _, err := os.Stat("reminders-1/log-2"); err != nil { // The switch to version 1 begins this file.
+		if _, err := os.Stat("reminders-1/snapshot-1"); err != nil {
 			return err
 		}
 		conn, err := net.Dial("tcp", "127.0.0.1:7201")
@@ -28,14 +28,18 @@ func bootstrap(t *testing.T) *rig.Process {
 		}
 		return conn.Close()
 	})
+	start("1ms", "tea").Await(t, "tea")
 	return first
 }
 
 func TestSIGTERMSealsTheLog(t *testing.T) {
 	p := bootstrap(t)
+	if _, err := os.Stat("reminders-1/log-2"); err == nil {
+		t.Fatal("the file that a seal begins exists already")
+	}
 	p.Stop(t, syscall.SIGTERM)
 	testenv.Must(t, p.Wait(t))
-	_, err := os.Stat("reminders-1/log-3")
+	_, err := os.Stat("reminders-1/log-2")
 	testenv.Must(t, err)
 }
 
