@@ -43,7 +43,7 @@ func TestComposeFormsACluster(t *testing.T) {
 		c.start(t, slices.Concat(entrypoint(t), s.Command))
 		all = append(all, c)
 	}
-	checkReadiness(t, all, names, func(c *container) error {
+	checkReadiness(t, all, names, true, func(c *container) error {
 		check := project.Services[services[slices.Index(all, c)]].HealthCheck.Test
 		if check[0] != "CMD" {
 			t.Fatalf("the image has no shell for %q", check)

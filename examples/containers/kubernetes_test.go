@@ -228,7 +228,7 @@ func TestPodsFormACluster(t *testing.T) {
 		c := create(t, &l.Hosts[i], program)
 		all, pods[c] = append(all, c), m.startPod(t, c, int(m.set.Spec.Ordinals.Start)+i, secret)
 	}
-	checkReadiness(t, all, names, func(c *container) error {
+	checkReadiness(t, all, names, false, func(c *container) error {
 		p := pods[c]
 		rig.Await(t, "the pod is not restarted", func() error { return p.probe(p.spec.LivenessProbe) })
 		return p.probe(p.spec.ReadinessProbe)
