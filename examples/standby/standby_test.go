@@ -19,7 +19,7 @@ import (
 type world struct {
 	*evstest.Cluster
 	t          *testing.T
-	processors [4]*evs.Processor // by host
+	processors [4]*evs.Processor // each host's processor, at the index of its ID
 	copies     [4]*standby
 
 	// mu guards the following fields.

@@ -68,9 +68,9 @@ const (
 
 	factCrash
 	factLoseDisk
-	factTear   // in doubt
-	factDamage // in doubt, with the image
-	factRevert // with the image
+	factTear   // A torn write has put the log in doubt.
+	factDamage // Damage has put the log in doubt. The fact has the image of the disk.
+	factRevert // The disk has returned to an earlier state. The fact has its image.
 )
 
 func (k factKind) isRestart() bool { return k >= factCrash }

@@ -23,7 +23,7 @@ const group = "endings"
 // A pair is two hosts on the loopback interface. The daemon of the receiving one runs all the time.
 type pair struct {
 	client             client
-	command            []string // of the sender, without the arguments of a trial
+	command            []string // the sender's command, without the arguments of a trial
 	cluster            string
 	addresses          []netip.AddrPort
 	sending, receiving *rig.Host
@@ -133,7 +133,7 @@ func receiveWithGo(t *testing.T, p *pair, size int) receiver {
 // receive counts and checks messages until the sending processor has come and gone.
 func (r *goReceiver) receive(ctx context.Context, h *evs.Handle, size int) error {
 	want, events := blanks(size), make([]evs.Event, 64)
-	var members []evs.Member // of the first configuration of both hosts
+	var members []evs.Member // the members of the first configuration that has both hosts
 	for {
 		n, err := h.Receive(ctx, events)
 		if err != nil {

@@ -32,7 +32,7 @@ type name struct {
 	object  types.Object
 	owner   *name // the type of a method or field
 	members []*name
-	tag     string // of a field
+	tag     string // the struct tag, if the name is a field
 
 	isShown, isNeeded, isShared bool
 	isMentioned                 bool // whether a page has the bare word, which shows a member only if its type is promised
