@@ -20,7 +20,7 @@ func TestExamplesSurviveACopyOfTheirSignal(t *testing.T) {
 				t.Fatal(err)
 			}
 			if strings.Contains(string(text), "signal.NotifyContext(") && strings.Contains(string(text), "context.AfterFunc(ctx, stop)") {
-				t.Errorf("%s: delay stop by half a second, as examples/counter does", path)
+				t.Errorf("%s: keep catching signals during the shutdown, as examples/counter does", path)
 			}
 		}
 	}
