@@ -76,15 +76,22 @@ func (c *Control) Command(ctx context.Context, text string) ([]byte, error) {
 	return c.ask(ctx, &ipc.Request{Op: ipc.OpCommand, Body: []byte(text)})
 }
 
-// WaitEnd waits until the daemon has ended.
+// errStopLost is the result of a stop that could not confirm the delivery of all messages.
+var errStopLost = errors.New("the daemon has ended, but the last messages of its programs may be lost: see its log")
+
+// WaitEnd waits until the daemon has ended. It returns an error if the daemon says that its stop may have lost messages.
 func (c *Control) WaitEnd(ctx context.Context) error {
-	return c.withContext(ctx, func() error {
+	return c.withContext(ctx, func() (result error) {
 		for {
-			if _, err := c.readAnswer(); errors.Is(err, ErrAbsent) {
-				io.Copy(io.Discard, c.conn) // a stopping daemon closes this connection after its other sockets
-				return nil
-			} else if err != nil {
+			a, err := c.readAnswer()
+			switch {
+			case err == nil:
+			case !errors.Is(err, ErrAbsent):
 				return err
+			case a.Op != ipc.Bye: // A stopping daemon closes this connection after its other sockets.
+				return result
+			case a.Flags&ipc.MayHaveLost != 0:
+				result = errStopLost
 			}
 		}
 	})
