@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -36,6 +35,7 @@ type checkFlags struct {
 	others   int   // number of processors besides this one that the setting expect names
 	startErr error // why the daemon would refuse to start with these settings, such as a missing key; nil if no reason is known
 	shift    uint16
+	name     string // what --reach calls this host; never its host name, because anybody can read the probes
 }
 
 func checkVerb() *cobra.Command {
@@ -151,7 +151,9 @@ func (f *checkFlags) config(flags *pflag.FlagSet) (*conf.Settings, evs.Config, e
 		return nil, evs.Config{}, err
 	}
 	p := &s.Processor
+	f.name = fmt.Sprint("processor ", p.ID)
 	if p.ID == 0 { // it does not matter to the machine
+		f.name = "host"
 		p.ID = slices.Max(append(slices.Clone(p.Expect.IDs), 1)) // one of those that are expected
 	}
 	if f.settings.path(flags) == "" && len(s.Bind)+len(s.Multicast)+len(s.Peers) == 0 {
@@ -330,14 +332,13 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 		return err
 	}
 	defer s.Close()
-	name, _ := os.Hostname()
 	// Version 0.1.0 tests shifted ports, where no daemon listens. It leaves the default cluster unnamed.
 	old := f.shift != 0
 	if old && c.Cluster == core.DefaultCluster {
 		c.Cluster = ""
 	}
 	results, err := reach.Run(ctx, reach.Config{
-		Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: cmp.Or(name, "host"), Peers: c.Peers, For: f.length, Expect: f.others,
+		Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: f.name, Peers: c.Peers, For: f.length, Expect: f.others,
 		Old: old,
 	})
 	for _, result := range results {

@@ -65,9 +65,16 @@ func TestCheckReachOverLoopback(t *testing.T) {
 		cmds = append(cmds, program(t, "check", "--reach", "--json", "--expect", "3", "--for", "1m", "--bind", fmt.Sprintf("127.0.0.1:%d", 30551+i),
 			"--peers", "127.0.0.1:30551,127.0.0.1:30552,127.0.0.1:30553"))
 	}
+	cmds[0].Args = append(cmds[0].Args, "--id", "7")
+	names := map[uint16]string{30551: "processor 7", 30552: "host", 30553: "host"} // never the name of the host
 	for i, r := range reachAll(t, cmds) {
 		if r.status != 0 || r.bad() != nil || len(r.Reach.Links) != 6 || r.Reach.Hosts[0].Address.Port() != uint16(30551+i) {
-			t.Errorf("%d: %+v", i+1, r)
+			t.Fatalf("%d: %+v", i+1, r)
+		}
+		for _, h := range r.Reach.Hosts {
+			if want := names[h.Address.Port()]; h.Name != want {
+				t.Errorf("%d: %v has the name %q, want %q", i+1, h.Address, h.Name, want)
+			}
 		}
 	}
 }
