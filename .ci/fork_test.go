@@ -36,11 +36,11 @@ func wantBrokenAPIFound(t *testing.T, clone string) {
 	out, err := cmd.CombinedOutput()
 	var changes []string
 	for line := range strings.Lines(string(out)) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "- ") {
-			changes = append(changes, line)
+		if _, change, found := strings.Cut(line, "may not compile any more: "); found {
+			changes = append(changes, strings.TrimSpace(change))
 		}
 	}
-	if want := []string{"- ./evs/evstest.(*Cluster).Chaos: removed"}; err == nil || !slices.Equal(changes, want) {
+	if want := []string{"./evs/evstest.(*Cluster).Chaos: removed"}; err == nil || !slices.Equal(changes, want) {
 		t.Errorf("the check of the API ends with %v, and finds %q, want %q:\n%s", err, changes, want, out)
 	}
 }
