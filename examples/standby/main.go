@@ -22,7 +22,6 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer h.Close()
 
 	// A copy that has lost its daemon has missed orders. So it ends, and starts again without a book.
 	s := &standby{h: h, copies: *copies, book: newBook(), log: log.Default()}
@@ -30,5 +29,8 @@ func main() {
 	log.Printf("ending with %v", s.book)
 	if ctx.Err() == nil {
 		log.Fatal(err)
+	}
+	if err := h.Close(); err != nil {
+		log.Print(err) // The last answers may be lost, but the gateways repeat their orders.
 	}
 }

@@ -81,7 +81,11 @@ func (s *standby) decide(ctx context.Context, reports map[address]report) error 
 	}
 	// Daemons that expect different hosts can disagree about the quorum, but all copies must decide alike.
 	if !quorate {
-		s.log.Print("waiting: no quorum; each daemon needs the setting expect")
+		if s.config.Counted {
+			s.log.Print("waiting: no quorum; too few daemons are connected")
+		} else {
+			s.log.Print("waiting: no quorum; each daemon needs the setting expect")
+		}
 		return nil
 	}
 	// Each answered order is in a majority of the books, so any majority has it, unless a copy has forgotten it.
