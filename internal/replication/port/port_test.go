@@ -149,6 +149,43 @@ func TestFramesOfAllSizesSurviveTheBuffers(t *testing.T) {
 	}
 }
 
+func TestLongFramesNeedFewBuffers(t *testing.T) {
+	const count = 20
+	for _, c := range []struct {
+		size     int
+		reuse    bool
+		perFrame int // buffers
+	}{
+		{size: BufferBytes, reuse: true, perFrame: 0},
+		{size: BufferBytes, perFrame: 1},
+		{size: 1 << 20, reuse: true, perFrame: 2},
+		{size: 1 << 20, perFrame: 1},
+	} {
+		stream := bytes.Repeat(AppendData(nil, make([]byte, c.size)), count)
+		r := Reader{In: &pieces{stream, 10_000}, Reuse: c.reuse}
+		got := testing.AllocsPerRun(count-1, func() { // It does not count the first call.
+			if f, err := r.Read(MaxFrame); err != nil || len(f.Body()) != c.size {
+				t.Fatalf("%+v: %d bytes, %v", c, len(f.Body()), err)
+			}
+		})
+		if int(got) > c.perFrame {
+			t.Errorf("%+v: %v buffers for each frame", c, got)
+		}
+	}
+}
+
+// A server counts a connection's memory only once BufferBytes of a frame have arrived.
+func TestReusedBufferStaysSmallWhileALongFrameBegins(t *testing.T) {
+	frame := AppendData(nil, make([]byte, 1<<20))
+	r := Reader{In: &pieces{append(frame, frame[:BufferBytes-1]...), 10_000}, Reuse: true}
+	if _, err := r.Read(MaxFrame); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Read(MaxFrame); err != io.EOF || cap(r.buffer) != BufferBytes {
+		t.Errorf("a buffer of %d bytes, %v", cap(r.buffer), err)
+	}
+}
+
 // The queries that are read from a batch give the same batch again.
 func FuzzBatch(f *testing.F) {
 	f.Add([]byte("\x01\x00\x00\x00a\x00\x00\x00\x00"))

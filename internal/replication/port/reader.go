@@ -14,9 +14,14 @@ type Reader struct {
 	// Reuse lets Fill overwrite the frames that were returned. Without it they stay valid, for one allocation per BufferBytes.
 	Reuse bool
 
-	buffer []byte
-	start  int // offset in the buffer of the first byte that has not been returned in a frame
+	buffer  []byte
+	start   int // offset in the buffer of the first byte that has not been returned in a frame
+	longest int // bytes of the longest frame that has been returned
 }
+
+// reusedBytes is the size up to which a Reader with Reuse keeps a buffer that has grown. The frames of long answers and
+// backups have BufferBytes of data and a header, so each would otherwise need two new buffers.
+const reusedBytes = BufferBytes + 64
 
 // Next returns the next frame if all of it is buffered. A length above limit is an error.
 func (r *Reader) Next(limit int) (f Frame, ok bool, err error) {
@@ -37,6 +42,7 @@ func (r *Reader) Next(limit int) (f Frame, ok bool, err error) {
 		return Frame{}, false, Errorf(Invalid, "a frame of type %d is too short for its fields: see docs/port.md", f.Type)
 	}
 	r.start += end
+	r.longest = max(r.longest, end)
 	return f, true, nil
 }
 
@@ -47,13 +53,9 @@ func (r *Reader) Partial() []byte { return r.buffer[r.start:] }
 func (r *Reader) Fill() error {
 	rest := r.Partial()
 	if len(r.buffer) == cap(r.buffer) || r.Reuse && r.start > 0 {
-		size := BufferBytes
-		if r.buffer == nil {
-			size = 4 + MaxHello
-		} else if len(rest) >= BufferBytes {
-			size = len(rest) + min(len(rest), FrameBytes(rest)-len(rest))
-		}
-		if !r.Reuse || size != cap(r.buffer) {
+		size := r.nextSize()
+		fits := size <= cap(r.buffer) && cap(r.buffer) <= max(size, reusedBytes)
+		if !r.Reuse || !fits {
 			r.buffer = make([]byte, 0, size)
 		}
 		r.buffer, r.start = append(r.buffer[:0], rest...), 0
@@ -63,6 +65,24 @@ func (r *Reader) Fill() error {
 		return nil
 	}
 	return err
+}
+
+// nextSize returns the size of the buffer in which the next frame continues.
+func (r *Reader) nextSize() int {
+	rest := r.Partial()
+	switch {
+	case r.buffer == nil:
+		return 4 + MaxHello
+	case len(rest) < 4 || FrameBytes(rest) <= BufferBytes:
+		return BufferBytes
+	case r.Reuse && len(rest) < BufferBytes: // A server lets only a few connections read beyond this.
+		return BufferBytes
+	}
+	// The buffer has at most twice the bytes that have arrived of one frame. It also takes the length of the following
+	// frame, so that one of a similar size needs no copy.
+	arrived := max(len(rest), r.longest)
+	whole := FrameBytes(rest) + 4
+	return max(BufferBytes, arrived+min(arrived, whole-arrived))
 }
 
 // Read waits for the next frame.
