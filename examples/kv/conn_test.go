@@ -36,7 +36,7 @@ func openWith(t *testing.T, memory int64, voters ...evs.ProcessorID) (s *server,
 	if err != nil {
 		t.Fatal(err)
 	}
-	s = &server{store: &store{}, timeout: time.Hour, memory: memory}
+	s = &server{store: &store{}, timeout: time.Hour, memory: memory, maxMessage: h.MaxMessageBytes()}
 	if s.replica, err = replica.Open(t.Context(), h, s.store, replica.Options{Name: "kv", Voters: voters}); err != nil {
 		t.Fatal(err)
 	}
@@ -125,6 +125,53 @@ func TestPipeline(t *testing.T) {
 	}
 }
 
+// backlog is a connection whose reads return all of a pipeline without a pause.
+type backlog struct {
+	*net.TCPConn
+	input *strings.Reader
+}
+
+func (b backlog) Read(p []byte) (int, error) { return b.input.Read(p) }
+
+func TestWaitingWritesShareABatchThatFitsInAMessage(t *testing.T) {
+	set := string(encode("SET", "a", strings.Repeat("x", 5000)))
+	long := string(encode("SET", "a", strings.Repeat("x", 2<<20)))
+	const ok = "+OK\r\n"
+	for _, c := range []struct {
+		name, input, replies string
+		maxMessage, batches  int
+	}{
+		{name: "writes", input: strings.Repeat(set, 12), replies: strings.Repeat(ok, 12), maxMessage: 1 << 20, batches: 1},
+		{name: "short messages", input: strings.Repeat(set, 12), replies: strings.Repeat(ok, 12), maxMessage: 64 << 10, batches: 4},
+		{name: "a long command", input: set + long, replies: ok + "-ERR ", maxMessage: 1 << 20, batches: 1},
+		{
+			name: "a long transaction", input: set + "MULTI\r\n" + strings.Repeat(set, 250) + "EXEC\r\n",
+			replies: ok + ok + "+QUEUED\r\n", maxMessage: 1 << 20, batches: 1,
+		},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s, address := open(t, 1)
+			s.maxMessage = c.maxMessage
+			dial(t, address).do(t, "DEL", "a") // The service is available from here on.
+			before := s.replica.Stats().Commands
+			client, served := connect(t, s)
+			client.send(t, []byte("x")) // This stays unread, so input always seems to wait.
+			for !served.hasInput() {
+				time.Sleep(time.Millisecond)
+			}
+			served.Conn = backlog{served.Conn.(*net.TCPConn), strings.NewReader(c.input + "QUIT\r\n")}
+			testenv.Must(t, served.serve())
+			got := make([]byte, len(c.replies))
+			if _, err := io.ReadFull(client, got); err != nil || string(got) != c.replies {
+				t.Errorf("the replies begin with %q, %v", got, err)
+			}
+			if batches := s.replica.Stats().Commands - before; batches != uint64(c.batches) {
+				t.Errorf("%d batches, want %d", batches, c.batches)
+			}
+		})
+	}
+}
+
 // fullListener fails once, as if the process had no free file descriptor.
 type fullListener struct {
 	net.Listener
@@ -200,11 +247,14 @@ func TestPipelineWithPausesWaitsOnlyOnceInAnOutage(t *testing.T) {
 	s.timeout = time.Millisecond
 	_, err := served.handleAll([]byte("INCR a\r\n"))
 	testenv.Must(t, err)
+	testenv.Must(t, served.flush(false))
 	s.timeout = time.Hour
 	if !served.refusesAtOnce() {
 		t.Fatal("the next command would wait again")
 	}
-	go served.handleAll([]byte("INCR a\r\n"))
+	_, err = served.handleAll([]byte("INCR a\r\n"))
+	testenv.Must(t, err)
+	go served.flush(false)
 	in := bufio.NewReader(c)
 	for range 2 {
 		if got, err := in.ReadString('\n'); !strings.HasPrefix(got, "-"+noEffect) {
