@@ -26,7 +26,6 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, runReplica(os.Args[2], os.Args[3]))
 		os.Exit(1)
 	}
-	testenv.RealPackage()
 	os.Exit(rig.Run(m))
 }
 
