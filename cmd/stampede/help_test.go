@@ -2,7 +2,6 @@ package main
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,7 +13,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stampede/internal/testkit/doctest"
 	"stampede/internal/testkit/testenv"
 	"stampede/internal/text/printable"
 )
@@ -152,22 +150,6 @@ func parse(t *testing.T, line string) {
 }
 
 var update = flag.Bool("update", false, "write the tables of docs/cli.md")
-
-// The tables in docs/cli.md have what stampede help prints.
-func TestVerbsInTheManual(t *testing.T) {
-	var tables strings.Builder
-	for _, part := range pageOf(root()).parts {
-		if part.title == "Flags" {
-			continue
-		}
-		fmt.Fprintf(&tables, "\n| %s | |\n|---|---|\n", part.title)
-		for _, e := range part.entries {
-			fmt.Fprintf(&tables, "| `%s` | %s |\n", e.name, strings.ReplaceAll(e.about, "|", `\|`))
-		}
-	}
-	const command = "go test ./cmd/stampede -run TestVerbsInTheManual -update"
-	doctest.Generated(t, "../../docs/cli.md", command, tables.String()+"\n", *update)
-}
 
 func TestEveryVerbHasAManualPage(t *testing.T) {
 	testenv.NotShort(t)

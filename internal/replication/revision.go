@@ -13,5 +13,6 @@ import "math"
 const Revision = 2
 
 // revisedVersion is the version that a Switch or a snapshot above revision 0 shows to replicas of Stampede 0.3.0. They
-// lack it, and end with ErrVersion. The true version follows in a place that they do not read.
+// lack it, and end with ErrVersion. The true version follows in a place that they do not read. A program of that
+// release with exactly this MaxVersion ends only at the next comparison of checksums.
 const revisedVersion = math.MaxInt32

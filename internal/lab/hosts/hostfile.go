@@ -22,6 +22,7 @@ import (
 //	[group]                            Ansible's INI format, whose variables and children are skipped
 //	10.0.0.1 node1 alias               /etc/hosts
 //
+// Only the names count, so NodeAddr and ansible_host are ignored.
 // Any other line is an error: a guess could make the program log in to a host that was not meant.
 // custom says that the user has given the command that reaches a host, which allows more names.
 func parseFile(path, content string, custom bool) ([]string, error) {

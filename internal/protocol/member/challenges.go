@@ -185,7 +185,7 @@ func (b *budget) take(now, interval int64) bool {
 // like peer.challenge, because several paths are confirmed at the same time.
 const furtherPath = 1 << 30
 
-// askAt sends a Challenge for a further path.
+// askAt sends a Challenge for a further path. In a large cluster, an address gets at most one in each BeaconInterval.
 func (c *challenges) askAt(now int64, p *peer, at links.Place) {
 	if c.large && c.recentPaths.has(at.Address, now-c.cfg.BeaconInterval) {
 		return // see ask
