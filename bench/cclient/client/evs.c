@@ -62,7 +62,7 @@ int bus_cast(const void *msg, size_t length, int flags)
 	evs_guarantee_t g = flags & CAST_MARKER ? EVS_TYPE_AGREED : (evs_guarantee_t)guarantee;
 	cs_error_t e = extended
 		? evs_x_mcast(evs, g, EVS_X_JOINED, NULL, 0, &iov, 1, NULL)
-		: evs_mcast_joined(evs, g, &iov, 1);
+		: evs_mcast_groups(evs, g, &group, 1, &iov, 1);
 	if (e == CS_ERR_TRY_AGAIN)
 		return 0;
 	must("evs_mcast", e);
