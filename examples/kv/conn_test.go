@@ -172,6 +172,42 @@ func TestWaitingWritesShareABatchThatFitsInAMessage(t *testing.T) {
 	}
 }
 
+// idling is a connection that calls idle where a client would pause after its input.
+type idling struct {
+	backlog
+	idle func()
+}
+
+func (c idling) Read(p []byte) (int, error) {
+	if c.input.Len() == 0 {
+		c.idle()
+	}
+	return c.backlog.Read(p)
+}
+
+func TestIdleClientKeepsNoMemoryOfALongCommand(t *testing.T) {
+	s, address := open(t, 1)
+	value := strings.Repeat("x", 500_000)
+	client, served := connect(t, s)
+	input := strings.NewReader(string(encode("SET", "a", value)) + string(encode("SET", "b", "y"+value)))
+	kept := -1
+	served.Conn = idling{backlog{served.Conn.(*net.TCPConn), input}, func() { kept = cap(served.batch.commands) }}
+	if err := served.serve(); err != io.EOF {
+		t.Fatal(err)
+	}
+	if kept < 0 || kept > readBytes {
+		t.Errorf("the idle client keeps %d bytes for its next batch", kept)
+	}
+	const want = "+OK\r\n+OK\r\n"
+	got := make([]byte, len(want))
+	if _, err := io.ReadFull(client, got); err != nil || string(got) != want {
+		t.Errorf("the replies are %q, %v", got, err)
+	}
+	if got := replies(t, address, "STRLEN a\r\nSTRLEN b\r\nQUIT\r\n"); got != ":500000\r\n:500001\r\n+OK\r\n" {
+		t.Errorf("the lengths are %q", got)
+	}
+}
+
 // fullListener fails once, as if the process had no free file descriptor.
 type fullListener struct {
 	net.Listener
