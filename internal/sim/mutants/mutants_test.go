@@ -196,6 +196,7 @@ func command(t *testing.T, dir, mutant, program string, args ...string) ([]byte,
 	defer cancel()
 	c := exec.CommandContext(ctx, program, args...)
 	c.Dir = root + dir
-	c.Env = append(os.Environ(), "MUTANT="+mutant)
+	// Real tests keep the runtime directory of their parent, but this process has made none.
+	c.Env = append(os.Environ(), "MUTANT="+mutant, "XDG_RUNTIME_DIR="+t.TempDir())
 	return c.CombinedOutput()
 }
