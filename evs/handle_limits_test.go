@@ -191,6 +191,7 @@ func TestCloseWhileCopying(t *testing.T) {
 		p := open(t, configs(t, 1, multicast))[0]
 		h := newHandle(t, p, testGroup)
 		must(t, h.McastJoined(testContext(t), evs.Agreed, []byte("a message")))
+		must(t, h.Flush(testContext(t))) // The message then waits behind the first event.
 		for e, err := range evs.CloseWhenReceiving(h).Events(testContext(t)) {
 			if e.Kind == evs.Deliver {
 				t.Errorf("got %q from a closed handle", e.Payload)
