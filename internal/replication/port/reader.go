@@ -75,11 +75,12 @@ func (r *Reader) nextSize() int {
 		return 4 + MaxHello
 	case len(rest) < 4 || FrameBytes(rest) <= BufferBytes:
 		return BufferBytes
-	case r.Reuse && len(rest) < BufferBytes: // A server lets only a few connections read beyond this.
+	case r.Reuse && len(rest) < BufferBytes:
+		// The buffer must not grow yet, because a server counts its memory only once BufferBytes of a frame have arrived.
 		return BufferBytes
 	}
-	// The buffer has at most twice the bytes that have arrived of one frame. It also takes the length of the following
-	// frame, so that one of a similar size needs no copy.
+	// The buffer grows to at most twice the bytes that have arrived of this frame, or of the longest earlier one. It has room
+	// for the next frame's length field, so that the next buffer can get its size before that frame's body is read.
 	arrived := max(len(rest), r.longest)
 	whole := FrameBytes(rest) + 4
 	return max(BufferBytes, arrived+min(arrived, whole-arrived))

@@ -196,7 +196,7 @@ func command(t *testing.T, dir, mutant, program string, args ...string) ([]byte,
 	defer cancel()
 	c := exec.CommandContext(ctx, program, args...)
 	c.Dir = root + dir
-	// Real tests keep the runtime directory of their parent, but this process has made none.
+	// The child needs a runtime directory that exists, or its processors leave their key in the temporary directory.
 	c.Env = append(os.Environ(), "MUTANT="+mutant, "XDG_RUNTIME_DIR="+t.TempDir())
 	return c.CombinedOutput()
 }
