@@ -145,3 +145,24 @@ func mustPanic(t *testing.T, what string, f func()) {
 	}()
 	f()
 }
+
+// The slab holds the last reference, and would otherwise begin the chunk again.
+func TestAbandonedChunkIsNeverOverwritten(t *testing.T) {
+	a := NewArena(make([]byte, 2*ChunkBytes))
+	s := NewSlab(a)
+	kept, c := s.Copy([]byte("kept"))
+	c.Abandon()
+	c.Release()
+	for range 3 * ChunkBytes / 1000 {
+		_, c := s.Copy(make([]byte, 1000))
+		c.Release()
+	}
+	s.Close()
+	for c := a.Take(); c != nil; c = a.Take() {
+		clear(c.Bytes)
+		defer c.Release()
+	}
+	if string(kept) != "kept" || a.Len() != 2 {
+		t.Errorf("the copy has become %q, and the arena has %d chunks", kept, a.Len())
+	}
+}
