@@ -1,12 +1,17 @@
 package main
 
 import (
+	"crypto/rand"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"stampede/internal/keyfile"
+	"stampede/internal/protocol/seal"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -120,5 +125,56 @@ func TestKeysThatDiffer(t *testing.T) {
 				n.stop(t)
 			}
 		})
+	}
+}
+
+// One host's operator forgets to remove the old key from its file, and then all daemons restart.
+func TestDroppedKeyStaysDroppedAfterAllHaveRestarted(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	old, next := seal.Key{1}, seal.Key{2}
+	dir, cluster, peers := t.TempDir(), rand.Text(), loopbackPeers(t, 2)
+	path := func(kind string, id int) string { return filepath.Join(dir, fmt.Sprint(kind, id)) }
+	write := func(id int, keys ...seal.Key) {
+		testenv.Must(t, os.WriteFile(path("key", id), keyfile.Format(keys...), 0o600))
+	}
+	command := func(id int) []string {
+		return append([]string{"daemon", "--config=", "--id", fmt.Sprint(id), "--cluster", cluster, "--detect", "5s",
+			"--key", path("key", id), "--daemon-socket", path("socket", id)}, peers(id)...)
+	}
+	start := func(id int) *watched {
+		w := watch(t, program(t, command(id)...))
+		w.await(t, "msg=ready")
+		return w
+	}
+	keys := func(id int, arg ...string) outcome {
+		return run(t, slices.Concat([]string{"keys"}, arg, []string{"--socket", path("socket", id)})...)
+	}
+	write(1, old, next)
+	write(2, old, next)
+	first, second := start(1), start(2)
+	rig.Until(t, "the daemons meet", func() bool { return strings.Count(keys(1, "list").stdout, next.ID().String()) == 2 })
+	write(1, next)
+	for _, o := range []outcome{keys(1, "use", next.ID().String()), keys(1, "drop", old.ID().String())} {
+		if o.status != 0 {
+			t.Fatalf("%+v", o)
+		}
+	}
+	second.await(t, "the key file is out of date", old.ID().String()+", which the running processor does not accept")
+	first.stop(t)
+	second.stop(t)
+
+	second = start(2)
+	if o := keys(2, "add"); o.status != failed || !strings.Contains(o.stderr, "was dropped") {
+		t.Errorf("keys add: %+v", o)
+	}
+	if table, _, _ := strings.Cut(keys(2, "list").stdout, "warning"); strings.Contains(table, old.ID().String()) || !strings.Contains(table, next.ID().String()) {
+		t.Errorf("after the restart, the keys are\n%s", table)
+	}
+	second.stop(t)
+
+	write(2, old)
+	if o := run(t, command(2)...); o.status != failed || !strings.Contains(o.stderr, "has dropped key "+old.ID().String()) {
+		t.Errorf("with only the dropped key: %+v", o)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/daemon"
 	"stampede/internal/kernel/rcvbuf"
 	"stampede/internal/protocol/core"
@@ -187,6 +188,7 @@ func configOf(a *Assignment) evs.Config {
 		Logger: slog.New(slog.DiscardHandler), // the report has what matters
 		Socket: s.Socket, Protocol: s.Protocol,
 	}
+	friend.Field(&c).NoRestart = true // Each run has a cluster of its own.
 	if len(s.CPUs) > 0 {
 		c.Socket.CPUs = []int{s.CPUs[(a.Host-1)%len(s.CPUs)]}
 	}
