@@ -9,12 +9,16 @@ import (
 	"stampede/internal/protocol/quorum"
 )
 
-// parseMembers reads a list such as "1 2'", where the prime marks a host that has restarted.
-func parseMembers(list string) (members []evs.Member) {
+// parseMembers reads a list such as "1 2'", where the prime marks a host that has only been down.
+func parseMembers(list string) (members []evs.Member, onlyDown []evs.ProcessorID) {
 	for _, word := range strings.Fields(list) {
-		members = append(members, evs.Member{ID: evs.ProcessorID(word[0] - '0'), Incarnation: uint64(len(word))})
+		id := evs.ProcessorID(word[0] - '0')
+		members = append(members, evs.Member{ID: id})
+		if strings.HasSuffix(word, "'") {
+			onlyDown = append(onlyDown, id)
+		}
 	}
-	return members
+	return members, onlyDown
 }
 
 // votesOf returns the settings of host 1 in a cluster whose hosts have these votes.
@@ -74,19 +78,22 @@ func TestWhoLosesAMerge(t *testing.T) {
 		{name: "all peers restart", settings: three, winners: "1 2 3", part: "1", joined: "2' 3'"},
 		{name: "one peer restarts, and one dies", settings: three, winners: "1 2 3", part: "1", joined: "2'"},
 		{name: "a restart beside a returning loser", settings: five, winners: "1 2 3", part: "1 2", joined: "3' 4"},
-		{name: "a restarted peer comes with a rival", settings: three, winners: "1 2 3", part: "1", joined: "2' 3", loses: true},
+		{name: "a restarted peer comes with a loser", settings: three, winners: "1 2 3", part: "1", joined: "2' 3"},
+		{name: "a restarted peer comes with rivals", settings: five, winners: "1 2 3 4 5", part: "1", joined: "2' 3 4 5", loses: true},
 		{name: "a restart does not help a loser", settings: twoAndDevice, part: "1", joined: "2'", loses: true},
 	} {
-		joined := parseMembers(test.joined)
-		merge := &evs.ConfigChange{Kind: evs.Regular, Members: slices.Concat(parseMembers(test.part), joined), Joined: joined}
-		if loses := losesMerge(merge, parseMembers(test.winners), quorum.New(1, test.settings).Forecast()); loses != test.loses {
+		joined, onlyDown := parseMembers(test.joined)
+		part, _ := parseMembers(test.part)
+		winners, _ := parseMembers(test.winners)
+		merge := &evs.ConfigChange{Kind: evs.Regular, Members: slices.Concat(part, joined), Joined: joined}
+		if loses := losesMerge(merge, onlyDown, nodeIDs(winners), quorum.New(1, test.settings).Forecast()); loses != test.loses {
 			t.Errorf("%s: the part loses: %v, want %v", test.name, loses, test.loses)
 		}
 	}
 }
 
 func TestDoubtsBelongToOneProcess(t *testing.T) {
-	s := &Service{doubts: doubts{processes: map[Process]int{}}}
+	s := &Service{doubts: doubts{processes: map[Process]processDoubt{}}}
 	conn := func(pid uint32, seen int) *Conn { return &Conn{s: s, process: Process{PID: pid, SeenPID: seen}} }
 	first, second, watcher := conn(1, 100), conn(1, 100), conn(1, 100)
 	first.BeginDoubt()

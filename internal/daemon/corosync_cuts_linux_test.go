@@ -36,6 +36,8 @@ type cutHost struct {
 	quorum  *undecided
 	program *library // member of the group "g"
 	wait    func() error
+	port    *hub.Port
+	start   func() // starts the host's daemon, also after its end
 }
 
 // newCutCluster returns three hosts whose quorum the test decides.
@@ -66,10 +68,13 @@ func startCutCluster(t *testing.T, hosts byte, options func(*cutHost) Options) *
 	}
 	for i, address := range addresses {
 		h := &cutHost{id: evs.ProcessorID(i + 1)}
-		o := options(h)
-		o.Config = evs.Config{ID: h.id, Bind: address, Peers: addresses, FailureTimeout: cutToken}
-		o.Config.Network = network.Open(address, func() time.Duration { return 10 * time.Microsecond })
-		h.rig, h.wait = runCorosync(t, o)
+		h.start = func() {
+			o := options(h)
+			h.port = network.Open(address, func() time.Duration { return 10 * time.Microsecond })
+			o.Config = evs.Config{ID: h.id, Bind: address, Peers: addresses, FailureTimeout: cutToken, Network: h.port}
+			h.rig, h.wait = runCorosync(t, o)
+		}
+		h.start()
 		h.program = h.join(1)
 		c.hosts = append(c.hosts, h)
 	}

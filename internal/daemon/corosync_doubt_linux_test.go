@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"errors"
 	"log/slog"
 	"slices"
 	"strings"
@@ -178,6 +179,30 @@ func TestMergeBringsNoNeedlessLossOfQuorum(t *testing.T) {
 	}
 }
 
+// A restarted peer may have got the device's vote, and committed something else, unless it has only been down.
+func TestRestartOfThePeerEndsAnOutage(t *testing.T) {
+	for name, test := range map[string]struct {
+		outage  time.Duration
+		quorate bool
+	}{"at once": {0, true}, "after it has been alone": {2 * cutToken, false}} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Run(t, func(t *testing.T) {
+				o := newOutage(t)
+				o.program.send("before")
+				o.program.wantMessage([]byte("before"))
+				o.cut.Store(int32(o.id))
+				o.program.send("in flight")
+				time.Sleep(test.outage + time.Millisecond)
+				o.other.port.Break(errors.New("crash"))
+				o.other.wait()
+				o.cut.Store(0)
+				o.other.start()
+				o.watcher.wantQuorate(time.Second, test.quorate)
+			})
+		})
+	}
+}
+
 func TestQuorumReturnsToAProgramThatDoesNotDispatch(t *testing.T) {
 	for name, message := range map[string]string{"short": "in flight", "longer than the socket": strings.Repeat(".", 900_000)} {
 		t.Run(name, func(t *testing.T) {
@@ -193,6 +218,67 @@ func TestQuorumReturnsToAProgramThatDoesNotDispatch(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The program would otherwise read "quorate" before its message, and commit that.
+func TestDoubtLastsWhileTheProgramIsStopped(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		time.Sleep(5 * maxDoubt)
+		o.watcher.wantQuorate(maxDoubt/2, false)
+		o.program.wantEvents(time.Second, "in flight", "[1]", "[2]")
+		o.watcher.wantQuorate(instant, true)
+	})
+}
+
+func TestLimitOfADoubtBeginsWhenTheProgramAsks(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.watcher.call(abi.CallQuorumUntrack, "")
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		for _, step := range []struct {
+			pause   time.Duration
+			quorate uint32
+		}{{5 * maxDoubt, 0}, {maxDoubt - time.Second, 0}, {2 * time.Second, 1}} {
+			time.Sleep(step.pause)
+			if got := o.watcher.call(abi.CallQuorumGet, "").Word(0); got != step.quorate {
+				t.Errorf("after a further %v, quorate is %d", step.pause, got)
+			}
+		}
+	})
+}
+
+// Its other handles must not wait for ever for one that it never dispatches.
+func TestDoubtOfAProgramWithoutLibquorumEnds(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.watcher.close()
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		time.Sleep(maxDoubt + time.Second)
+		if o.library(abi.LibraryQuorum, 1).call(abi.CallQuorumGet, "").Word(0) == 0 {
+			t.Error("the process still doubts")
+		}
+	})
+}
+
+// The message stays in the program's socket.
+func TestDoubtOutlastsADisconnect(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		operator := o.rawClient()
+		operator.hello(ipc.FlagControl)
+		operator.request(ipc.Request{Op: ipc.OpCommand}, []byte("disconnect 1"))
+		time.Sleep(5 * maxDoubt)
+		o.watcher.wantQuorate(maxDoubt-time.Second, false)
+		o.program.wantMessage([]byte("in flight"))
+		o.watcher.wantQuorate(2*time.Second, true)
+	})
 }
 
 func TestQuorumReturnsWhenTheHandleInDoubtIsClosed(t *testing.T) {
@@ -227,12 +313,15 @@ func TestStopOfTheDaemonDoesNotEndADoubt(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		service, err := corosync.New(newRig(t, ServerOptions{}).p, corosync.Options{}, slog.New(slog.DiscardHandler), nil)
 		must(t, err)
+		ended := make(chan struct{})
+		close(ended)
 		for pid, stops := range []bool{false, true} {
-			q := &queue{s: &Server{corosync: service}, closing: true}
+			q := &queue{s: &Server{corosync: service}, closing: true, ended: ended}
 			q.s.stopping.Store(stops)
 			q.library = service.Open(abi.LibraryCPG, corosync.Process{PID: uint32(pid)}, nil)
 			q.library.BeginDoubt()
 			q.resolveDoubt()
+			time.Sleep(instant)
 			if doubts := q.library.Doubts(); doubts != stops {
 				t.Errorf("the daemon stops: %v, and the process still doubts: %v", stops, doubts)
 			}

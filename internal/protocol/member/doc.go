@@ -70,7 +70,8 @@
 //
 // Machine has a file for each phase. machine_change.go says which trigger leads from one phase to the
 // next, machine_rest.go what an idle processor leaves out, machine_fenced.go how the losers of a partition
-// learn of it in time, votes.go which configuration is quorate, and invariants.go what holds after each step.
+// learn of it in time, votes.go which configuration is quorate, restarts.go whether a member has only been
+// down, and invariants.go what holds after each step.
 //
 // Package links chooses among the links of a processor. On each of them, the network may lose some
 // datagrams and let others pass. Several parts find ways around that:
