@@ -129,3 +129,33 @@ func TestRemovedHostStaysOutOfAStrictCluster(t *testing.T) {
 	removed.end()
 	start("successor", "22", "127.0.0.3").await(t, "kind=regular", "members=2")
 }
+
+func TestCorosyncConfThatOmitsEncryptionAdmitsNobodyElse(t *testing.T) {
+	t.Parallel()
+	port, dir := testenv.FreePorts(t, "127.0.0.1", 1)[0].Port(), t.TempDir()
+	arguments := func(totem, address string) []string {
+		text := fmt.Sprintf("totem {;version: 2;cluster_name: c%d;%s;interface {;mcastport: %[1]d;};};system {;sched_rr: no;};"+
+			"nodelist {;node {;nodeid: 1;ring0_addr: %[3]s;};};", port, totem, address)
+		testenv.Must(t, os.WriteFile(dir+"/conf", []byte(strings.ReplaceAll(text, ";", "\n")), 0o600))
+		return []string{"--corosync-conf", dir + "/conf", "--id", "1", "--daemon-socket", dir + "/s"}
+	}
+	for verb, status := range map[string]int{"config check": failed, "daemon": wrongUsage} {
+		if o := run(t, append(strings.Fields(verb), arguments("", "192.0.2.1")...)...); o.status != status || !strings.Contains(o.stderr, "crypto_cipher: none") {
+			t.Errorf("%s: %+v", verb, o)
+		}
+	}
+	if o := run(t, append([]string{"config", "check"}, arguments("crypto_cipher: none", "192.0.2.1")...)...); o.status != 0 {
+		t.Errorf("with the line that the error names: %+v", o)
+	}
+
+	watch(t, program(t, append([]string{"daemon"}, arguments("", "127.0.0.1")...)...)).await(t, "msg=ready")
+	if daemonStatus(t, dir+"/s").Network.Key == "" {
+		t.Error("on loopback, the daemon does not encrypt")
+	}
+	for _, totem := range []string{"crypto_cipher: none", "secauth: on;key: 0123456789abcdef"} {
+		arguments(totem, "127.0.0.1")
+		if o := run(t, "reload", "--socket", dir+"/s"); o.status == 0 || !strings.Contains(o.stderr, "cannot change insecure") {
+			t.Errorf("a reload with %s: %+v", totem, o)
+		}
+	}
+}

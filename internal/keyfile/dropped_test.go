@@ -43,8 +43,8 @@ func TestNameOfAMark(t *testing.T) {
 	if !filepath.IsAbs("/") {
 		t.Skip("the paths are those of Unix")
 	}
-	t.Setenv("HOME", "/home/u")
-	for state, want := range map[string]string{"": "/home/u/.local/state", "relative": "/home/u/.local/state", "/var/lib": "/var/lib"} {
+	t.Setenv("HOME", "/someone")
+	for state, want := range map[string]string{"": "/someone/.local/state", "relative": "/someone/.local/state", "/var/lib": "/var/lib"} {
 		t.Setenv("XDG_STATE_HOME", state)
 		want += "/stampede/dropped-key-0d1e77c3-8e275adf51223969"
 		if mark, err := (Drops{"/etc/stampede/key", "shop"}).markOf(0x0d1e77c3); mark != want || err != nil {

@@ -46,7 +46,7 @@ func (p *partition) start(f fault) {
 	for _, h := range p.Hosts {
 		nodes += rig.CorosyncNode(h.ID, "ring0_addr: %v", h.IPv4)
 	}
-	p.Configure(rig.CorosyncConf("cluster_name: differential\n"+f.totem, quorum, nodes))
+	p.Configure(rig.CorosyncConf("cluster_name: differential\nsecauth: off\n"+f.totem, quorum, nodes))
 	p.StartDaemons()
 	for _, h := range p.Hosts {
 		p.addWriter(h.ID, strconv.Itoa(h.ID))

@@ -139,7 +139,7 @@ func conf(words []string, serial int, token time.Duration) string {
 			settings += device + "votes: " + value + "\n}\n"
 		}
 	}
-	const totem = "cluster_name: differential\ncluster_uuid: %d\ntransport: udpu\ntoken: %d\ntoken_coefficient: 0"
+	const totem = "cluster_name: differential\ncluster_uuid: %d\ntransport: udpu\nsecauth: off\ntoken: %d\ntoken_coefficient: 0"
 	return rig.CorosyncConf(fmt.Sprintf(totem, serial, token.Milliseconds()), settings, nodes)
 }
 

@@ -39,7 +39,7 @@ func corosyncConf(n *network, _ int, links []int) string {
 		}
 		nodes += rig.CorosyncNode(host, "%s", rings)
 	}
-	totem := fmt.Sprint("cluster_name: networks\ntoken_coefficient: 0\ntoken: ", timeout.Milliseconds())
+	totem := fmt.Sprint("cluster_name: networks\nsecauth: off\ntoken_coefficient: 0\ntoken: ", timeout.Milliseconds())
 	return rig.CorosyncConf(totem, "", nodes)
 }
 
