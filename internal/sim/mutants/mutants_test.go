@@ -196,7 +196,6 @@ func command(t *testing.T, dir, mutant, program string, args ...string) ([]byte,
 	defer cancel()
 	c := exec.CommandContext(ctx, program, args...)
 	c.Dir = root + dir
-	// The child needs a runtime directory that exists, or its processors leave their key in the temporary directory.
-	c.Env = append(os.Environ(), "MUTANT="+mutant, "XDG_RUNTIME_DIR="+t.TempDir())
+	c.Env = append(os.Environ(), "MUTANT="+mutant)
 	return c.CombinedOutput()
 }
