@@ -11,13 +11,13 @@ func (x processorInternals) ExportKeys() (restore func(successor *Processor)) {
 	if old.sealer == nil {
 		return func(*Processor) {}
 	}
-	keys, number, former, dropped := old.sealer.KeySet(), old.number, old.former, old.dropped
+	keys, number, first, former, dropped := old.sealer.KeySet(), old.number, old.first, old.former, old.dropped
 	path := old.file.currentPath()
 	return func(p *Processor) {
 		r := p.turn.loop.keys
 		r.sealer.SetKeySet(&keys)
 		keys = seal.KeySet{}
-		r.former, r.dropped, r.file.path = former, dropped, path
+		r.first, r.former, r.dropped, r.file.path = first, former, dropped, path
 		r.noteChange(number)
 		r.file.check("") // The status must go on reporting a wrong file.
 		p.stats.key = r.inUse()

@@ -178,3 +178,33 @@ func TestDroppedKeyStaysDroppedAfterAllHaveRestarted(t *testing.T) {
 		t.Errorf("with only the dropped key: %+v", o)
 	}
 }
+
+// A rotation is cancelled when one host has the next key in its file, but has not added it yet.
+func TestDropOfAKeyThatIsOnlyInTheFileIsStored(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	old, next := seal.Key{1}, seal.Key{2}
+	dir, cluster, peers := t.TempDir(), rand.Text(), loopbackPeers(t, 2)
+	path := func(kind string, id int) string { return filepath.Join(dir, fmt.Sprint(kind, id)) }
+	write := func(id int, keys ...seal.Key) {
+		testenv.Must(t, os.WriteFile(path("key", id), keyfile.Format(keys...), 0o600))
+	}
+	start := func(id int) *watched {
+		return watch(t, program(t, append([]string{"daemon", "--config=", "--id", fmt.Sprint(id), "--cluster", cluster, "--detect", "5s",
+			"--key", path("key", id), "--daemon-socket", path("socket", id)}, peers(id)...)...))
+	}
+	write(1, old, next)
+	write(2, old)
+	first, second := start(1), start(2)
+	first.await(t, "kind=regular", "members=2")
+	second.await(t, "kind=regular", "members=2")
+	write(1, old)
+	write(2, old, next)
+	if o := run(t, "keys", "drop", next.ID().String(), "--socket", path("socket", 1)); o.status != 0 {
+		t.Fatalf("%+v", o)
+	}
+	rig.Until(t, "the drop is stored", func() bool {
+		_, dropped, err := keyfile.Drops{Path: path("key", 2), Cluster: cluster}.Read()
+		return err == nil && slices.Equal(dropped, []seal.ID{next.ID()})
+	})
+}
