@@ -25,6 +25,8 @@ func (l *loop) pinClosed() {
 	for _, h := range c.fresh {
 		h.reading.Lock()
 		h.pinUsed(l.mem)
+		// The program may keep the handle, which must not keep abandoned chunks alive.
+		h.reader.parts, h.reader.lists = nil, nil
 		if n := h.pins.bytes(); n > 0 {
 			c.pinned = append(c.pinned, h)
 			c.bytes += n + handleBytes
