@@ -4,8 +4,8 @@ import "stampede/internal/protocol/seal"
 
 // ExportKeys returns a function that gives the keys of this closed processor to its successor, in place of those from
 // the key file. The file may have been replaced, or still have a dropped key. The function must be called at most once,
-// directly after New, with a processor that has the same Config.Cluster and Config.KeyFile. It does not keep this
-// processor's memory alive.
+// directly after New, with a processor that has the same Config.Cluster and Config.KeyFile, and IsSuccessor. It does not
+// keep this processor's memory alive.
 func (x processorInternals) ExportKeys() (restore func(successor *Processor)) {
 	old := x.p.turn.loop.keys
 	if old.sealer == nil {

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/friend"
 	"stampede/internal/daemon"
+	"stampede/internal/friend"
 	"stampede/internal/kernel/rcvbuf"
 	"stampede/internal/protocol/core"
 	"stampede/sock"
