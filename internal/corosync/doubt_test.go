@@ -110,3 +110,16 @@ func TestDoubtsBelongToOneProcess(t *testing.T) {
 		t.Errorf("doubts remain: %v", s.doubts.processes)
 	}
 }
+
+// The process may have been stopped since it has asked.
+func TestOnlyANewDoubtForgetsThatTheProcessHasAsked(t *testing.T) {
+	d, p := doubts{processes: map[Process]processDoubt{}}, Process{PID: 1}
+	d.add(p, 2)
+	d.noteAsked(p)
+	if d.add(p, -1); !d.of(p).asked {
+		t.Error("the end of one doubt forgets it")
+	}
+	if d.add(p, 1); d.of(p).asked {
+		t.Error("a new doubt remembers it")
+	}
+}

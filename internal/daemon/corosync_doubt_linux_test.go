@@ -251,6 +251,17 @@ func TestLimitOfADoubtBeginsWhenTheProgramAsks(t *testing.T) {
 	})
 }
 
+func TestLimitOfADoubtBeginsWhenTheProgramAsksLibvotequorum(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.heal()
+		o.library(abi.LibraryVotequorum, 1).call(abi.CallVotesInfo, "", 0)
+		time.Sleep(maxDoubt + time.Second)
+		o.watcher.wantQuorate(instant, false, true)
+	})
+}
+
 // Its other handles must not wait for ever for one that it never dispatches.
 func TestDoubtOfAProgramWithoutLibquorumEnds(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
