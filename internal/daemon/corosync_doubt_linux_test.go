@@ -105,6 +105,13 @@ func (o *outage) heal() {
 	time.Sleep(time.Second / 10)
 }
 
+// disconnectProgram disconnects program, which is the first client, as an operator does.
+func (o *outage) disconnectProgram() {
+	operator := o.rawClient()
+	operator.hello(ipc.FlagControl)
+	operator.request(ipc.Request{Op: ipc.OpCommand}, []byte("disconnect 1"))
+}
+
 func TestProcessThatHasLostAMergeIsNotQuorateUntilItHasTakenItsMessages(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		o := newOutage(t)
@@ -282,11 +289,24 @@ func TestDoubtOutlastsADisconnect(t *testing.T) {
 		o := newOutage(t)
 		o.cutInFlight(o.cutHost, o.program, "in flight")
 		o.heal()
-		operator := o.rawClient()
-		operator.hello(ipc.FlagControl)
-		operator.request(ipc.Request{Op: ipc.OpCommand}, []byte("disconnect 1"))
+		o.disconnectProgram()
 		time.Sleep(5 * maxDoubt)
 		o.watcher.wantQuorate(maxDoubt-time.Second, false)
+		o.program.wantMessage([]byte("in flight"))
+		o.watcher.wantQuorate(2*time.Second, true)
+	})
+}
+
+func TestDisconnectInALosingPartBeginsADoubt(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		o := newOutage(t)
+		o.cutInFlight(o.cutHost, o.program, "in flight")
+		o.vote(false)
+		time.Sleep(time.Second)
+		o.disconnectProgram()
+		time.Sleep(2 * maxDoubt)
+		o.heal()
+		o.watcher.wantQuorate(maxDoubt-time.Second, false, false)
 		o.program.wantMessage([]byte("in flight"))
 		o.watcher.wantQuorate(2*time.Second, true)
 	})
