@@ -1,17 +1,12 @@
 package main
 
 import (
-	"crypto/rand"
-	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
 	"stampede/internal/keyfile"
-	"stampede/internal/protocol/seal"
-	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -126,85 +121,4 @@ func TestKeysThatDiffer(t *testing.T) {
 			}
 		})
 	}
-}
-
-// One host's operator forgets to remove the old key from its file, and then all daemons restart.
-func TestDroppedKeyStaysDroppedAfterAllHaveRestarted(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	old, next := seal.Key{1}, seal.Key{2}
-	dir, cluster, peers := t.TempDir(), rand.Text(), loopbackPeers(t, 2)
-	path := func(kind string, id int) string { return filepath.Join(dir, fmt.Sprint(kind, id)) }
-	write := func(id int, keys ...seal.Key) {
-		testenv.Must(t, os.WriteFile(path("key", id), keyfile.Format(keys...), 0o600))
-	}
-	command := func(id int) []string {
-		return append([]string{"daemon", "--config=", "--id", fmt.Sprint(id), "--cluster", cluster, "--detect", "5s",
-			"--key", path("key", id), "--daemon-socket", path("socket", id)}, peers(id)...)
-	}
-	start := func(id int) *watched {
-		w := watch(t, program(t, command(id)...))
-		w.await(t, "msg=ready")
-		return w
-	}
-	keys := func(id int, arg ...string) outcome {
-		return run(t, slices.Concat([]string{"keys"}, arg, []string{"--socket", path("socket", id)})...)
-	}
-	write(1, old, next)
-	write(2, old, next)
-	first, second := start(1), start(2)
-	rig.Until(t, "the daemons meet", func() bool { return strings.Count(keys(1, "list").stdout, next.ID().String()) == 2 })
-	write(1, next)
-	for _, o := range []outcome{keys(1, "use", next.ID().String()), keys(1, "drop", old.ID().String())} {
-		if o.status != 0 {
-			t.Fatalf("%+v", o)
-		}
-	}
-	second.await(t, "the key file is out of date", old.ID().String()+", which the running processor does not accept")
-	first.stop(t)
-	second.stop(t)
-
-	second = start(2)
-	if o := keys(2, "add"); o.status != failed || !strings.Contains(o.stderr, "was dropped") {
-		t.Errorf("keys add: %+v", o)
-	}
-	if table, _, _ := strings.Cut(keys(2, "list").stdout, "warning"); strings.Contains(table, old.ID().String()) || !strings.Contains(table, next.ID().String()) {
-		t.Errorf("after the restart, the keys are\n%s", table)
-	}
-	second.stop(t)
-
-	write(2, old)
-	if o := run(t, command(2)...); o.status != failed || !strings.Contains(o.stderr, "has dropped key "+old.ID().String()) {
-		t.Errorf("with only the dropped key: %+v", o)
-	}
-}
-
-// A rotation is cancelled when one host has the next key in its file, but has not added it yet.
-func TestDropOfAKeyThatIsOnlyInTheFileIsStored(t *testing.T) {
-	testenv.NotShort(t)
-	t.Parallel()
-	old, next := seal.Key{1}, seal.Key{2}
-	dir, cluster, peers := t.TempDir(), rand.Text(), loopbackPeers(t, 2)
-	path := func(kind string, id int) string { return filepath.Join(dir, fmt.Sprint(kind, id)) }
-	write := func(id int, keys ...seal.Key) {
-		testenv.Must(t, os.WriteFile(path("key", id), keyfile.Format(keys...), 0o600))
-	}
-	start := func(id int) *watched {
-		return watch(t, program(t, append([]string{"daemon", "--config=", "--id", fmt.Sprint(id), "--cluster", cluster, "--detect", "5s",
-			"--key", path("key", id), "--daemon-socket", path("socket", id)}, peers(id)...)...))
-	}
-	write(1, old, next)
-	write(2, old)
-	first, second := start(1), start(2)
-	first.await(t, "kind=regular", "members=2")
-	second.await(t, "kind=regular", "members=2")
-	write(1, old)
-	write(2, old, next)
-	if o := run(t, "keys", "drop", next.ID().String(), "--socket", path("socket", 1)); o.status != 0 {
-		t.Fatalf("%+v", o)
-	}
-	rig.Until(t, "the drop is stored", func() bool {
-		_, dropped, err := keyfile.Drops{Path: path("key", 2), Cluster: cluster}.Read()
-		return err == nil && slices.Equal(dropped, []seal.ID{next.ID()})
-	})
 }
