@@ -449,6 +449,39 @@ func TestHungPrograms(t *testing.T) {
 	}
 }
 
+// TestIdleProgramsWithEvents: programs keep their handles and their last events, which together are more than the processor's
+// memory. They have left the group, so nobody may wait for them.
+func TestIdleProgramsWithEvents(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	const size, history = 1000, 8 << 20
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
+		one := c.Handle(1, news)
+		go drain(one)
+		config := c.Config(2)
+		config.Limits = evs.Limits{HistoryBytes: history, ReassemblyBytes: 32 << 20} // the least
+		p, err := evs.New(config)
+		must(t, errors.Join(err, p.Start(t.Context())))
+		time.Sleep(time.Second) // until both are in one configuration
+		for i := range 8 {
+			h, err := p.Handle(evs.HandleOptions{})
+			must(t, errors.Join(err, h.Join(t.Context(), news)))
+			const share = 7 << 18
+			if sent := sendUntilBlocked(t, one, size, share); sent < share {
+				t.Fatalf("beside %d idle programs, the sender is blocked after %d bytes", i, sent)
+			}
+			must(t, one.Flush(testenv.Context(t)))
+			// The program receives before the messages are copied, so that their memory must be pinned.
+			_, err = h.Receive(t.Context(), make([]evs.Event, 4000))
+			must(t, errors.Join(err, h.Leave(t.Context(), news)))
+			time.Sleep(time.Second)
+		}
+		if sent := sendUntilBlocked(t, one, size, history); sent < history {
+			t.Errorf("the sender is blocked after %d bytes", sent)
+		}
+	})
+}
+
 // TestLentMessageInUse: a program uses a message that another one of its processor has lent. It does not change, although
 // configurations begin and end, and the lender writes to its memory when it has that back.
 func TestLentMessageInUse(t *testing.T) {
