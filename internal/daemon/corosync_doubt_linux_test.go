@@ -312,6 +312,38 @@ func TestDisconnectInALosingPartBeginsADoubt(t *testing.T) {
 	})
 }
 
+// The other hosts commit the messages of the merged ring, so no handle may get them while its process is not quorate.
+func TestOtherHandlesWaitForTheDoubtOfADisconnectedOne(t *testing.T) {
+	for _, merges := range []int{1, 2} {
+		bubble.Run(t, func(t *testing.T) {
+			o := newOutage(t)
+			second, peer := o.library(abi.LibraryCPG, 1), o.other.library(abi.LibraryCPG, 1)
+			second.call(abi.CallCPGJoin, "second")
+			peer.call(abi.CallCPGJoin, "second")
+			second.eventsFor(time.Second)
+			o.cutInFlight(o.cutHost, o.program, "in flight")
+			o.vote(false)
+			time.Sleep(time.Second)
+			o.disconnectProgram()
+			o.heal()
+			peer.send("later")
+			time.Sleep(time.Second)
+			for range merges - 1 {
+				o.cut.Store(int32(o.id))
+				time.Sleep(2 * cutToken)
+				o.heal()
+			}
+			if slices.Contains(second.eventsFor(time.Second), "later") {
+				t.Fatalf("after %d merges, a handle gets the message while its process is not quorate", merges)
+			}
+			o.watcher.records(abi.EventQuorum, maxDoubt+time.Second)
+			if !slices.Contains(second.eventsFor(time.Second), "later") {
+				t.Errorf("after %d merges, the message never arrives", merges)
+			}
+		})
+	}
+}
+
 func TestQuorumReturnsWhenTheHandleInDoubtIsClosed(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		o := newOutage(t)
