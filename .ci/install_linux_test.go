@@ -186,7 +186,7 @@ func (s *site) removal(t *testing.T) {
 	m.run(t, "dpkg --remove stampede")
 	m.wantNoDaemon(t)
 	m.run(t, "dpkg --purge stampede libevs-dev libevs4 python3-stampede").wantInOutput(t, "/etc/stampede/key")
-	m.run(t, "rm -r /etc/stampede; userdel stampede")
+	m.run(t, "rm -rf /etc/stampede /var/lib/stampede/state && userdel stampede")
 	m.wantFiles(t, s.files)
 	m.run(t, "cat /etc/passwd /etc/group").wantOutput(t, s.accounts)
 }
