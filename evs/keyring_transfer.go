@@ -11,13 +11,15 @@ func (x processorInternals) ExportKeys() (restore func(successor *Processor)) {
 	if old.sealer == nil {
 		return func(*Processor) {}
 	}
-	keys, number, first, former, dropped := old.sealer.KeySet(), old.number, old.first, old.former, old.dropped
+	keys, number, base, former, dropped := old.sealer.KeySet(), old.number, old.base, old.former, old.dropped
+	untried, hasMet := old.untried, old.hasMet
 	path := old.file.currentPath()
 	return func(p *Processor) {
 		r := p.turn.loop.keys
 		r.sealer.SetKeySet(&keys)
 		keys = seal.KeySet{}
-		r.first, r.former, r.dropped, r.file.path = first, former, dropped, path
+		r.base, r.former, r.dropped, r.file.path = base, former, dropped, path
+		r.untried, r.hasMet = untried, hasMet
 		r.noteChange(number)
 		r.file.check("") // The status must go on reporting a wrong file.
 		p.stats.key = r.inUse()

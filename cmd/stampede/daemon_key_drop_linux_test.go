@@ -112,3 +112,14 @@ func TestDropOfAKeyThatIsOnlyInTheFileIsStored(t *testing.T) {
 		return err == nil && slices.Equal(dropped, []seal.ID{p.next.ID()})
 	})
 }
+
+func TestStoredDropOutlastsTheCorrectionOfTheFile(t *testing.T) {
+	p := newKeyedPair(t)
+	testenv.Must(t, keyfile.Drops{Path: p.path("key", 1), Cluster: p.cluster}.Mark(p.old.ID()))
+	p.write(1, p.next)
+	p.start(1)
+	p.write(1, p.old) // an old copy
+	if o := p.keys(1, "add"); o.status != failed || !strings.Contains(o.stderr, "was dropped") {
+		t.Errorf("keys add: %+v", o)
+	}
+}

@@ -44,6 +44,23 @@ func (d Drops) isMarked(id seal.ID) (mark string, found bool) {
 	return mark, err == nil
 }
 
+// Marked returns the keys that have a mark, whether or not they are still in the key file.
+func (d Drops) Marked() (ids []seal.ID) {
+	some, err := d.markOf(0)
+	if err != nil {
+		return nil
+	}
+	entries, _ := os.ReadDir(filepath.Dir(some)) // Most hosts have no such directory.
+	for _, e := range entries {
+		var id seal.ID
+		fmt.Sscanf(e.Name(), "dropped-key-%8x", &id) // The comparison below rejects all other names.
+		if mark, _ := d.markOf(id); filepath.Base(mark) == e.Name() {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
 // Mark makes all later calls of Read leave out a key, also after a power failure.
 func (d Drops) Mark(id seal.ID) error {
 	if _, found := d.isMarked(id); found {

@@ -38,6 +38,26 @@ func TestMarkedKeysAreLeftOut(t *testing.T) {
 	}
 }
 
+func TestMarksAreFoundWithoutTheirKeys(t *testing.T) {
+	state := t.TempDir()
+	t.Setenv("XDG_STATE_HOME", state)
+	d := Drops{Path: "key", Cluster: "a"}
+	if ids := d.Marked(); ids != nil {
+		t.Errorf("without a directory, the marked keys are %v", ids)
+	}
+	want := []seal.ID{0x0000000b, 0xfd1e77c3}
+	for _, id := range want {
+		testenv.Must(t, d.Mark(id))
+	}
+	testenv.Must(t, Drops{Path: "key", Cluster: "b"}.Mark(7))
+	for _, name := range []string{"other", "dropped-key-", "dropped-key-0000000b"} {
+		testenv.Must(t, os.WriteFile(filepath.Join(state, "stampede", name), nil, 0o600))
+	}
+	if ids := d.Marked(); !slices.Equal(ids, want) {
+		t.Errorf("the marked keys are %v, want %v", ids, want)
+	}
+}
+
 // Later releases must find the marks of this one.
 func TestNameOfAMark(t *testing.T) {
 	if !filepath.IsAbs("/") {

@@ -37,3 +37,18 @@ func (l *listener) noteKeys(k *wire.KeyState) {
 		l.newerKeys = *k
 	}
 }
+
+// PeerHasAddedKey reports whether another processor has begun to accept a key since the last call.
+func (l *listener) PeerHasAddedKey() bool {
+	added := l.addedKey
+	l.addedKey = false
+	return added
+}
+
+// setKeysOf notes the keys of a compatible processor for KeysOf and PeerHasAddedKey.
+func (l *listener) setKeysOf(p *peer, k *wire.KeyState) {
+	for _, id := range k.IDs {
+		l.addedKey = l.addedKey || id != 0 && !slices.Contains(p.keys.IDs[:], id)
+	}
+	p.keys = *k
+}
