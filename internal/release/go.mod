@@ -1,7 +1,7 @@
 // The tool that lists what is in the program. This module keeps its dependencies out of Stampede's.
 module stampede/internal/release
 
-go 1.26.0
+go 1.27.0
 
 tool github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod
 
