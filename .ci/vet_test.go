@@ -63,7 +63,7 @@ func vetModules(t *testing.T, dir string, modules []string) {
 func TestVetFindsMistakes(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
-		"go.mod":           "module example.com/p\n\ngo 1.26\n",
+		"go.mod":           "module example.com/p\n\ngo 1.27\n",
 		"p.go":             "package p\n\nfunc size() int { return 1 << 40 }\n",
 		"p_s390x.go":       "package p\n\nfunc assembly()\n",
 		"p_darwin_test.go": "package p_test\n\nimport \"fmt\"\n\nvar _ = fmt.Sprintf(\"%d\", \"text\")\n",

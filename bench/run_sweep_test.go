@@ -61,7 +61,7 @@ func TestSuiteLoadFindsTheKnee(t *testing.T) {
 func TestKneeNamesWhatElseMayHaveLimitedIt(t *testing.T) {
 	plan := planOf(t, func(q *Request) { q.Rates = []float64{10, 20} })
 	for want, change := range map[string]func(*Result){
-		"at least 60 messages/s":                                     func(*Result) {},
+		"at least 60 messages/s": func(*Result) {},
 		"30 messages/s; too few samples for a p99: raise --duration": func(r *Result) { r.LatencyUS.Count = 60 },
 		"30 messages/s; some runs failed":                            func(r *Result) { r.Error = "leadership lost" },
 		"at least 60 messages/s; clocks uncertain by " + span(30e3):  func(r *Result) { r.ClockUncertaintyUS = 30e3 },

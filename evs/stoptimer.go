@@ -8,7 +8,7 @@ import (
 // stopTimer keeps a garbage collection from stopping the program until the other members exclude this
 // processor.
 //
-// In Go 1.26, a goroutine that enters a system call just as the runtime stops the world can keep its P.
+// In Go 1.27, a goroutine that enters a system call just as the runtime stops the world can keep its P.
 // The stop then lasts until the call returns, or until the runtime's monitor takes the P away. During a
 // stop, the monitor sleeps until the next timer of the program, or for 60 s. The loop's own timer is in
 // the kernel, so this type provides one that the runtime knows.

@@ -15,13 +15,16 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 150
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # The tests make namespaces and cgroups, and mount overlays, which need a real file system below them.
       options: --privileged --init --volume /tmp --volume /var/lib/containers
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # the step compat takes the releases from the history
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - uses: astral-sh/ruff-action@v3
         with:
           args: --version # only installs it
@@ -32,7 +35,7 @@ jobs:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: go build -buildvcs=false -tags invariants -o checked ./cmd/stampede
@@ -43,7 +46,7 @@ jobs:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
         with:
@@ -53,7 +56,7 @@ jobs:
 
   vulnerabilities:
     runs-on: ubuntu-latest
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v5
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...

@@ -39,8 +39,7 @@ func printBacklog(ctx context.Context, waiting int) (out, notices string, err er
 		waiting -= n
 		return n, nil
 	})
-	time.Sleep(2 * backlogGrace) // No notice may follow the end.
-	synctest.Wait()
+	synctest.Sleep(2 * backlogGrace) // No notice may follow the end.
 	return outText.String(), noticeText.String(), err
 }
 

@@ -40,7 +40,7 @@ func TestFuzzOfSourceCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, text := range map[string]string{
-		"go.mod": "module example.com/fault\n\ngo 1.26\n",
+		"go.mod": "module example.com/fault\n\ngo 1.27\n",
 		"fault_test.go": `package fault
 
 import "testing"

@@ -70,7 +70,7 @@ func TestMistake(t *testing.T) {
 
 func TestMistakes(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestMistake$")
-	cmd.Env = append(os.Environ(), "EVSTEST_MISTAKES=1", "GODEBUG=tracebacklabels=1") // the default of Go 1.27
+	cmd.Env = append(os.Environ(), "EVSTEST_MISTAKES=1")
 	out, _ := cmd.CombinedOutput()
 	parts := strings.Split(string(out), "--- FAIL: TestMistake/")
 	for name, m := range mistakes {

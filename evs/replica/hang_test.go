@@ -32,8 +32,7 @@ func TestHangingDisk(t *testing.T) {
 			t.Errorf("after %d s, the log has\n%s", s.DiskSeconds, log.String())
 		}
 		r.ReceivePart(replication.Part{Snapshot: replication.SnapshotInfo{Index: 100, Bytes: 2}, Data: []byte("x")}) // wakes the disk
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if s := r.Status(); s.DiskSeconds != 0 || !strings.Contains(log.String(), "the disk writes again") {
 			t.Errorf("after %d s, the log has\n%s", s.DiskSeconds, log.String())
 		}

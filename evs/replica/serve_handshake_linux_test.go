@@ -35,8 +35,7 @@ func TestHandshakesTakeTurnsNewestFirst(t *testing.T) {
 		if g.enter(ctx) {
 			t.Error("two handshakes have a turn")
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if !slices.Equal(turns, []time.Duration{0, 3, 2, 1}) || g.free != 1 {
 			t.Errorf("the turns are %d, and %d are free", turns, g.free)
 		}

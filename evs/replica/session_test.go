@@ -240,8 +240,7 @@ func TestRestoredBackupKeepsRevisionAndTimeAndRunsItsTimers(t *testing.T) {
 			sleep  time.Duration
 			alarms int
 		}{{9900 * time.Millisecond, 0}, {200 * time.Millisecond, 1}} {
-			time.Sleep(at.sleep)
-			synctest.Wait()
+			synctest.Sleep(at.sleep)
 			testenv.Must(t, r.Read(t.Context(), func() {
 				if book.Alarms != at.alarms || len(book.Ended) > 0 {
 					t.Errorf("the state is %+v, want the alarm after 10 s, and no end of a session", book)

@@ -120,8 +120,7 @@ func (w *world) wantAnswers(host evs.ProcessorID, gateway string, count, size, w
 // wantBooks checks that the hosts have equal books, with each order once, and each answered one in its place.
 func (w *world) wantBooks(hosts ...evs.ProcessorID) {
 	w.t.Helper()
-	time.Sleep(5 * time.Second)
-	synctest.Wait()
+	synctest.Sleep(5 * time.Second)
 	first := w.copies[hosts[0]].book
 	for _, host := range hosts {
 		if b := w.copies[host].book; b.digest() != first.digest() {

@@ -63,8 +63,7 @@ func TestSocketIsMadeAgain(t *testing.T) {
 			if _, err := os.Lstat(socket); err == nil {
 				t.Error("the daemon looks for its socket more than once a second")
 			}
-			time.Sleep(time.Nanosecond)
-			synctest.Wait()
+			synctest.Sleep(time.Nanosecond)
 			after, err := evs.Dial(testContext(t), socket, evs.HandleOptions{})
 			must(t, err)
 			for _, h := range []*evs.Handle{before, after} {

@@ -100,8 +100,7 @@ func TestCloseAcknowledgesResults(t *testing.T) {
 		if took := time.Since(began); took != 0 {
 			t.Errorf("Close took %v of simulated time", took)
 		}
-		time.Sleep(100 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(100 * time.Millisecond)
 		if n := s.host(1).Status().Applied - before; n != 1 {
 			t.Errorf("%d entries after Close, want the acknowledgement", n)
 		}

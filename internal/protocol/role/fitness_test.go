@@ -49,9 +49,9 @@ func TestOnlyTheShortestTripCountsWhileSendersWait(t *testing.T) {
 
 func TestQueueOfOwnFloodCountsOnlyIfOthersAvoidIt(t *testing.T) {
 	situation{leastTrip: 9 * ms, sent: 200, received: 200, queued: 24}.wantScores(t, map[Traffic]float64{
-		{Congested: true}:                   9 * ms,
-		{SelfFloods: true}:                  9 * ms,
-		{Congested: true, SelfFloods: true}: 3 * ms,
+		{Congested: true}:                                        9 * ms,
+		{SelfFloods: true}:                                       9 * ms,
+		{Congested: true, SelfFloods: true}:                      3 * ms,
 		{Congested: true, SelfFloods: true, OneLinkFloods: true}: 9 * ms,
 	})
 }

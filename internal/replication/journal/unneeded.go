@@ -40,12 +40,8 @@ func isIncomplete(name string) bool {
 	if !ok {
 		return false
 	}
-	i := strings.LastIndexByte(name, '-')
-	if i < 0 {
-		return false
-	}
-	stem := name[:i]
-	_, ok = numbered(name[i:], "-")
+	stem, number, _ := strings.CutLast(name, "-")
+	_, ok = numbered(number, "")
 	return ok && (stem == "log" || stem == sparePrefix+"log" || isSnapshotName(stem))
 }
 
