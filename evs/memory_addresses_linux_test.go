@@ -12,7 +12,8 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// A 32-bit program has 2 to 4 GB of addresses. One processor takes less than 100 MB of them.
+// A 32-bit program has 2 to 4 GB of addresses. The code and static data are counted apart from a processor's memory, because
+// they grow with each release of Go. Of these, 32 MiB belong to the standard library's cryptography.
 func TestAddressSpace(t *testing.T) {
 	testenv.Long(t)
 	if runtime.GOARCH != "amd64" && runtime.GOARCH != "386" {
@@ -33,11 +34,15 @@ func main() {
 
 import (
 	"context"
+	"os"
 
 	"stampede/evs"
 )
 
 func init() {
+	if len(os.Args) == 1 {
+		return
+	}
 	p, err := evs.New(evs.Config{ID: 1})
 	if err == nil {
 		err = p.Start(context.Background())
@@ -53,21 +58,25 @@ func init() {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		return path
 	}
-	size := func(files ...string) int {
-		program := filepath.Join(dir, "program")
-		build := exec.Command("go", append([]string{"build", "-o", program}, files...)...)
-		build.Env = append(os.Environ(), "GOARCH=386", "CGO_ENABLED=0")
-		testenv.Output(t, build)
-		pages, _, _ := strings.Cut(testenv.Output(t, exec.Command(program)), " ")
+	program := filepath.Join(dir, "program")
+	build := func(files ...string) {
+		c := exec.Command("go", append([]string{"build", "-o", program}, files...)...)
+		c.Env = append(os.Environ(), "GOARCH=386", "CGO_ENABLED=0")
+		testenv.Output(t, c)
+	}
+	size := func(args ...string) int {
+		pages, _, _ := strings.Cut(testenv.Output(t, exec.Command(program, args...)), " ")
 		n, err := strconv.Atoi(pages)
 		must(t, err)
 		return n * os.Getpagesize()
 	}
 	main := file("main.go", alone)
-	empty := size(main)
-	if more := size(main, file("processor.go", processor)) - empty; more > 100e6 {
-		t.Errorf("a processor takes %d bytes of addresses", more)
-	} else {
-		t.Logf("a processor takes %d bytes of addresses", more)
+	build(main)
+	empty := size()
+	build(main, file("processor.go", processor))
+	linked, started := size(), size("start")
+	t.Logf("the code and static data take %d bytes of addresses, and a processor %d", linked-empty, started-linked)
+	if linked-empty > 42e6 || started-linked > 63e6 {
+		t.Error("the limits are 42 and 63 MB")
 	}
 }
