@@ -13,7 +13,7 @@ import (
 )
 
 // A 32-bit program has 2 to 4 GB of addresses. The code and static data are counted apart from a processor's memory, because
-// they grow with each release of Go. Of these, 32 MiB belong to the standard library's cryptography.
+// their size depends on the release of Go. The standard library's cryptography alone has 32 MiB of static data.
 func TestAddressSpace(t *testing.T) {
 	testenv.Long(t)
 	if runtime.GOARCH != "amd64" && runtime.GOARCH != "386" {
