@@ -23,6 +23,10 @@ type ticket struct {
 // errAttached ends the handshake of a connection that has become the event socket of another client.
 var errAttached = errors.New("daemon: the connection is an event socket now")
 
+// attachCheckInterval is how often the daemon checks whether the second connection can still come. Nothing reads the
+// first one yet, so a program that has ended would otherwise keep its handle, and delay a stop, until helloTimeout.
+const attachCheckInterval = 100 * time.Millisecond
+
 // awaitAttach calls welcome with the number of a new ticket, and returns the connection that shows it.
 func (c *client) awaitAttach(welcome func(number uint64) error) (ipcio.Conn, error) {
 	var random [ipc.TicketBytes]byte
@@ -30,14 +34,19 @@ func (c *client) awaitAttach(welcome func(number uint64) error) (ipcio.Conn, err
 	t, attached := ticket{c.peer.UID, binary.LittleEndian.Uint64(random[:])}, make(chan ipcio.Conn, 1)
 	c.s.tickets.Store(t, attached)
 	err := welcome(t.number)
-	if err == nil {
+	expired, check := time.After(helloTimeout), time.Tick(attachCheckInterval)
+	for err == nil {
 		select {
 		case conn := <-attached:
 			return conn, nil
 		case <-c.disconnected:
 			err = net.ErrClosed
-		case <-time.After(helloTimeout):
-			err = refuse(ipc.StatusMalformed, "no second connection has attached within %v", helloTimeout)
+		case <-expired:
+			err = refuse(ipc.StatusClosed, "no second connection has attached within %v", helloTimeout)
+		case <-check:
+			if c.s.stopping.Load() || ipcio.HasEnded(c.conn) {
+				c.disconnect(ipc.StatusClosed, errEnded.Error())
+			}
 		}
 	}
 	if _, unused := c.s.tickets.LoadAndDelete(t); !unused {

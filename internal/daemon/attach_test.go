@@ -68,11 +68,44 @@ func TestNoAttach(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, began := r.rawClient(), time.Now()
 		s.hello(ipc.FlagAttach)
-		if a := s.readAnswer(); a.Status != ipc.StatusMalformed || !strings.Contains(string(a.Body), "second connection") {
+		if a := s.readAnswer(); a.Status != ipc.StatusClosed || !strings.Contains(string(a.Body), "second connection") {
 			t.Errorf("%v: %s", a.Status, a.Body)
 		}
-		wantElapsed(t, began, 5*time.Second)
+		wantElapsed(t, began, time.Minute)
 		eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
 		r.s.tickets.Range(func(ticket, _ any) bool { t.Errorf("ticket %v is valid", ticket); return true })
 	})
+}
+
+// A program's event loop can be busy before its hello, and again before its second connection.
+func TestBusyProgramConnects(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s := r.rawClient()
+		time.Sleep(50 * time.Second)
+		welcome := s.hello(ipc.FlagAttach)
+		time.Sleep(50 * time.Second)
+		if _, a := r.attach(welcome.Number); a.Op != ipc.OpAttach || a.Status != ipc.StatusOK {
+			t.Errorf("the welcome is %+v, and the answer to the attach %+v", welcome, a)
+		}
+	})
+}
+
+func TestWaitForAttachEndsWithTheProgramOrTheDaemon(t *testing.T) {
+	for name, end := range map[string]func(*rig, *rawClient){
+		"program": func(_ *rig, s *rawClient) { s.conn.Close() },
+		"daemon":  func(r *rig, _ *rawClient) { r.s.stop() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				s := r.rawClient()
+				s.hello(ipc.FlagAttach)
+				began := time.Now()
+				end(r, s)
+				eventually(t, "no client", func() bool { return r.s.Clients() == 0 })
+				if took := time.Since(began); took > time.Second {
+					t.Errorf("the handle has stayed for %v of simulated time", took)
+				}
+			})
+		})
+	}
 }

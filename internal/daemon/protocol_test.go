@@ -290,8 +290,8 @@ func TestTooManyClients(t *testing.T) {
 // TestSilentClient: a program that does not say hello in time is disconnected.
 func TestSilentClient(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		defer wantElapsed(t, time.Now(), 5*time.Second)
-		if a := r.rawClient().readAnswer(); a.Op != ipc.Bye || a.Status != ipc.StatusMalformed || string(a.Body) != "no hello within 5s" {
+		defer wantElapsed(t, time.Now(), time.Minute)
+		if a := r.rawClient().readAnswer(); a.Op != ipc.Bye || a.Status != ipc.StatusClosed || string(a.Body) != "no hello within 1m0s" {
 			t.Errorf("%+v, %q", a, a.Body)
 		}
 	})
