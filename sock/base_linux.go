@@ -19,6 +19,8 @@ type base struct {
 	status *status
 	zones  zones
 	gso    fallback // from trains to single datagrams
+
+	lacksIsolation bool // whether the sender has failed to keep absent hosts out of the send buffer
 }
 
 func (b *base) set(fd, level, option, value int, name string) error {

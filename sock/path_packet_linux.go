@@ -87,7 +87,7 @@ func (s *packetSocket) open() (err error) {
 	}
 	s.mark(s.fd, unix.AF_PACKET)
 	s.trains = s.probeTrain()
-	s.setBuffer(s.fd, "send buffer", unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, p.SendBufferBytes, defaultSendBuffer)
+	s.setBuffer(s.fd, "send buffer", unix.SO_SNDBUFFORCE, unix.SO_SNDBUF, p.SendBufferBytes, p.defaultSendBuffer())
 	s.bufferBytes = s.setReceiveBuffer(s.fd)
 	i.ReceiveBufferBytes = min(i.ReceiveBufferBytes, s.bufferBytes)
 	return nil

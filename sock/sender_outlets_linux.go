@@ -75,10 +75,10 @@ func (o *outlets) replace(old, model int) (int, error) {
 		inherit(level, option)
 	}
 	o.mark(fd, family)
-	inherit(unix.IPPROTO_UDP, unix.UDP_GRO) // the kernel asks any socket of the group whether to merge arrivals
-	if size, err := unix.GetsockoptInt(model, unix.SOL_SOCKET, unix.SO_SNDBUF); err == nil &&
-		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, size/2) != nil {
-		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, size/2)
+	inherit(unix.IPPROTO_UDP, unix.UDP_GRO)      // the kernel asks any socket of the group whether to merge arrivals
+	request := o.status.info.SendBufferBytes / 2 // The kernel doubles it. The buffer of model may have shrunk.
+	if unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, request) != nil {
+		unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, request)
 	}
 	if p.multicast() {
 		setMulticastInterface(fd, p) // fails if the interface is gone; Rejoin sets it again

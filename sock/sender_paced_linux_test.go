@@ -2,14 +2,12 @@ package sock
 
 import (
 	"fmt"
-	"net/netip"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"stampede/batch"
 	"stampede/internal/lab"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -49,60 +47,73 @@ func TestSlowLinkLosesNothing(t *testing.T) {
 	}
 }
 
-// The receiver's link is busy, so its answer to ARP comes long after the kernel's queue for it would have overflowed.
-func TestFirstBurstWaitsForARP(t *testing.T) {
+// Heartbeats and floods to dead peers never make Send wait, whichever size the datagrams have.
+func TestDeadPeersNeverStallALiveOne(t *testing.T) {
 	testenv.NotShort(t)
-	for _, c := range []struct {
-		name      string
-		kind      Kind
-		isIPv6    bool
-		datagrams []*batch.Datagram
-	}{
-		{"trains", Native, false, run(800, 1400, 0)},
-		{"singles", Native, false, singles(1000)},
-		{"portable", Portable, false, run(800, 1400, 0)},
-		{"IPv6", Native, true, run(800, 1400, 0)},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			l := newLab(t, 2)
-			from, to := l.Hosts[0].IPv4, l.Hosts[1].IPv4
-			if c.isIPv6 {
-				from, to = l.Hosts[0].IPv6, l.Hosts[1].IPv6
-			}
-			if !from.IsValid() {
-				testenv.Skip(t, "the kernel has no IPv6")
-			}
-			s := openAt(t, &l.Hosts[0], Config{Kind: c.kind, Interface: lab.Interface, Bind: netip.AddrPortFrom(from, 0)})
-			peer := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface, Bind: netip.AddrPortFrom(to, 0)})
-			load := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
-			mustIP(t, &l.Hosts[0], "neigh flush all")
-			mustIP(t, &l.Hosts[1], "route add 10.78.0.0/16 dev "+lab.Interface, "neigh add 10.78.0.1 lladdr 02:00:00:00:00:99 dev "+lab.Interface)
-			shape(t, &l.Hosts[1], "tbf", "rate", "400kbit", "burst", "2k", "limit", "100k")
-			mustSend(t, load, batchOf(netip.MustParseAddrPort("10.78.0.1:9"), run(10, 1000, 0)...))
-			mustSend(t, s, batchOf(peer.Local(), c.datagrams...))
-			if got := collect(t, peer, len(c.datagrams)); len(got) != len(c.datagrams) {
-				t.Errorf("%d have arrived: %+v", len(got), s.Stats())
-			}
-		})
+	for _, kind := range []Kind{Native, Portable} {
+		for _, c := range []struct{ dead, count, size int }{{1, 1, 64}, {1, 1, 1200}, {45, 1, 64}, {8, 40, 1400}} {
+			t.Run(fmt.Sprint(kind, c), func(t *testing.T) {
+				l := newLab(t, 2)
+				h := &l.Hosts[0]
+				live := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+				s := openAt(t, h, Config{Kind: kind, Interface: lab.Interface, Peers: append(absentPeers(t, h, false, c.dead), live.Local())})
+				rounds := 4 * maxQueued / (c.count*c.size + packetCharge)
+				flood(t, s, rounds, run(c.count, c.size, 0), live)
+			})
+		}
 	}
 }
 
-func TestAbsentPeersShareOneWaitForARP(t *testing.T) {
-	testenv.NotShort(t)
-	l := newLab(t, 1)
-	h := &l.Hosts[0]
-	s := openAt(t, h, Config{Interface: lab.Interface, Peers: absentPeers(t, h, false, 8)})
-	k, pauses := new(faulty), 0
-	k.onPoll = func(_ []unix.PollFd, d time.Duration) (int, unix.Errno, bool) {
-		if d == answerPause {
-			pauses++
+func TestFittedSize(t *testing.T) {
+	const size = 100 << 10
+	for _, c := range []struct {
+		name               string
+		size, queued, want int
+		waited             time.Duration
+	}{
+		{name: "a fast link", size: size, queued: size / 2, waited: targetWait / 2, want: 2 * size},
+		{name: "a slow link", size: size, queued: size / 2, waited: 2 * targetWait, want: size / 2},
+		{name: "a late process", size: size, waited: 2 * targetWait, want: size},
+		{name: "a dead link", size: minSendBuffer, queued: size, waited: SendPatience, want: minSendBuffer},
+	} {
+		if got := fittedSize(c.size, c.queued, c.waited); got != c.want {
+			t.Errorf("%s: %d bytes, want %d", c.name, got, c.want)
 		}
-		return 0, 0, false
 	}
-	s.impl.(*nativeSocket).sender.udp.kernel = k
-	mustSend(t, s, batchOf(everyone, run(400, 1400, 0)...))
-	if pauses == 0 || pauses > int(deadLink/answerPause)+1 {
-		t.Errorf("Send has paused %d times", pauses)
+}
+
+// On a slow link, the kernel holds little for the socket. A Send that cannot wait has the whole buffer again.
+func TestSendBufferShrinksOnASlowLink(t *testing.T) {
+	testenv.NotShort(t)
+	for _, kind := range []Kind{Native, Ring} {
+		t.Run(kind.String(), func(t *testing.T) {
+			l := newLab(t, 2)
+			s := openAt(t, &l.Hosts[0], Config{Kind: kind, Interface: lab.Interface})
+			peer := openAt(t, &l.Hosts[1], Config{Interface: lab.Interface})
+			transfer(t, s, peer, run(1, 100, 0))
+			shape(t, &l.Hosts[0], "tbf", "rate", "5mbit", "burst", "4k", "limit", "2m")
+			sender := s.impl.(*nativeSocket).sender
+			fd := sender.udp.fd
+			if kind == Ring {
+				fd = sender.packet.fd
+			}
+			size := func() int {
+				n, err := bufferBytes(uintptr(fd), false)
+				must(t, err)
+				return n
+			}
+			full := s.Info().SendBufferBytes
+			rig.Until(t, "the send buffer is small", func() bool {
+				mustSend(t, s, batchOf(peer.Local(), singles(100)...))
+				return size() <= full/8
+			})
+			b := batchOf(peer.Local(), singles(1000)...)
+			b.NoWait = true
+			mustSend(t, s, b)
+			if size() != full {
+				t.Errorf("the buffer has %d of %d bytes", size(), full)
+			}
+		})
 	}
 }
 
