@@ -57,6 +57,19 @@ func TestUnitsFitTheProgram(t *testing.T) {
 	}
 }
 
+// systemd never starts a unit again that depends on one whose start has failed, even if a later start succeeds.
+func TestUnitsSurviveAFailedStartOfAnother(t *testing.T) {
+	files, err := os.ReadDir(unitDir)
+	testenv.Must(t, err)
+	for _, file := range files {
+		for _, option := range []string{"Requires", "Requisite", "BindsTo"} {
+			if other := unit(t, file.Name())[option]; other != "" {
+				t.Errorf("%s has %s=%s, want Wants and PartOf", file.Name(), option, other)
+			}
+		}
+	}
+}
+
 func TestUnitsAreGoodToSystemd(t *testing.T) {
 	testenv.NeedCommand(t, "systemd-analyze")
 	self, err := os.Executable()
