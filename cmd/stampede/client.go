@@ -151,6 +151,8 @@ func (r *remote) outcome(verb string, err error) error {
 		return exitError{err, notAllowed}
 	case errors.Is(err, evs.ErrDisconnected):
 		return exitError{err, disconnected}
+	case evs.Temporary(err):
+		return exitError{err, noDaemon}
 	}
 	return exitError{err, failed}
 }

@@ -201,6 +201,9 @@ func TestDaemonReloads(t *testing.T) {
 		h.Close()
 		t.Error("a second client came in")
 	}
+	if o := run(t, "recv", "news", "--socket", socket); o.status != noDaemon {
+		t.Errorf("recv at a full daemon: %+v", o)
+	}
 	add(t, file, "max-clients = 2", "log-level = \"debug\"", "log-format = \"text\"")
 	w.signal(t, syscall.SIGHUP)
 	m.await(t, `^READY=1\nSTATUS=.* restart: daemon.log-format\n$`, "^RELOADING=1|^STATUS=serving .* restart: ")

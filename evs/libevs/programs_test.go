@@ -147,7 +147,7 @@ var versioned = []string{"evs_dispatch", "evs_fd_get", "evs_finalize", "evs_init
 
 // added are the functions that Corosync did not have. All begin with evs_x_.
 var added = []string{"dispatch_timed", "flush", "info_get", "initialize", "keep", "last_error", "mcast", "release", "stats_get", "strerror",
-	"version"}
+	"temporary", "version"}
 
 // The library has the symbols, versions and soname that programs linked with Corosync need.
 func TestBinaryInterface(t *testing.T) {

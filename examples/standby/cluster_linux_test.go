@@ -31,11 +31,9 @@ func TestABookOf500MBIsTransferred(t *testing.T) {
 func testFaults(t *testing.T, burst, size int) {
 	testenv.NotShort(t)
 	c := rig.Start(t, rig.Options{Lab: rig.Lab(t, 3, 1), Detect: 2 * time.Second})
-	program := rig.Scratch("standby")
-	rig.Build(t, "env", "CGO_ENABLED=0", "go", "build", "-o", program)
+	program := buildCopy(t)
 	copies := make([]*rig.Process, 3)
 	start := func(i int) { copies[i] = rig.Spawn(t, c.Hosts[i].Command(program)) }
-	const ready = "(?:primary|standby) with"
 	for i := range copies {
 		start(i)
 	}
@@ -66,20 +64,18 @@ func testFaults(t *testing.T, burst, size int) {
 		}
 		logged = len(p.Log(t))
 		testenv.Must(t, c.Lab.Heal(t.Context()))
-		rig.Until(t, "it has the book", func() bool { return regexp.MustCompile(ready).MatchString(p.Log(t)[logged:]) })
+		awaitReady(t, p, logged)
 		g.awaitAnswers(t, 20)
 	}
 
 	for i, h := range c.Hosts {
 		t.Logf("the daemon of host %d restarts", h.ID)
 		h.Daemon.Stop(t, syscall.SIGTERM)
-		if copies[i].Wait(t) == nil {
-			t.Error("a copy without its daemon ended with status 0, so nothing would restart it")
-		}
+		copies[i].Await(t, "no daemon listens")
+		logged := len(copies[i].Log(t))
 		h.StartDaemon()
 		rig.Await(t, "the daemons are together", func() error { _, err := c.Configuration(); return err })
-		start(i)
-		copies[i].Await(t, ready)
+		awaitReady(t, copies[i], logged)
 		g.awaitAnswers(t, 20)
 	}
 
@@ -95,6 +91,28 @@ func testFaults(t *testing.T, burst, size int) {
 	}
 }
 
+// ready matches the line of a copy that has the book.
+const ready = "(?:primary|standby) with"
+
+// awaitReady waits until a copy has the book, according to its log after so many bytes.
+func awaitReady(t *testing.T, p *rig.Process, logged int) {
+	t.Helper()
+	rig.Until(t, "it has the book", func() bool { return regexp.MustCompile(ready).MatchString(p.Log(t)[logged:]) })
+}
+
+func buildCopy(t *testing.T) string {
+	program := rig.Scratch("standby")
+	rig.Build(t, "env", "CGO_ENABLED=0", "go", "build", "-o", program)
+	return program
+}
+
+func buildGateway(t *testing.T) string {
+	library, program := rig.Scratch("libevs"), rig.Scratch("gateway")
+	rig.Build(t, "make", "-s", "-C", "../../evs/libevs", "CFLAGS=-O0", "B="+library, library+"/libevs.a")
+	rig.Build(t, "gcc", "-Wall", "-Wextra", "-Werror", "-I../../evs/libevs/include", "-o", program, "gateway/gateway.c", library+"/libevs.a")
+	return program
+}
+
 // A gateway is the C program, with goroutines that write its input and check its output.
 type gateway struct {
 	stop     chan struct{} // Closing it ends the input.
@@ -104,10 +122,7 @@ type gateway struct {
 }
 
 func startGateway(t *testing.T, h *rig.Host, burst, size int) *gateway {
-	library, program := rig.Scratch("libevs"), rig.Scratch("gateway")
-	rig.Build(t, "make", "-s", "-C", "../../evs/libevs", "CFLAGS=-O0", "B="+library, library+"/libevs.a")
-	rig.Build(t, "gcc", "-Wall", "-Wextra", "-Werror", "-I../../evs/libevs/include", "-o", program, "gateway/gateway.c", library+"/libevs.a")
-	cmd := h.Command(program)
+	cmd := h.Command(buildGateway(t))
 	input, output := testenv.Pipes(t, cmd)
 	g := &gateway{stop: make(chan struct{}), written: make(chan int, 1), ended: make(chan error, 1)}
 	go func() {

@@ -4,33 +4,49 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"log"
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"stampede/evs"
 )
+
+// disconnected is the exit status after an operator's disconnect, as in the command stampede. systemd does not restart the copy then.
+const disconnected = 6
 
 func main() {
 	copies := flag.Int("copies", 3, "how many copies of this program the cluster has, one on each host")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+
+	err := session(ctx, *copies)
+	for evs.Temporary(err) {
+		log.Print(err)
+		time.Sleep(time.Second)
+		err = session(ctx, *copies)
+	}
+	log.Print(err)
+	if errors.Is(err, evs.ErrDisconnected) {
+		os.Exit(disconnected)
+	}
+	if ctx.Err() == nil {
+		os.Exit(1)
+	}
+}
+
+// session is one life of the copy. The copy has missed orders since its last life, so it begins without a book.
+func session(ctx context.Context, copies int) error {
 	h, err := evs.Dial(ctx, "", evs.HandleOptions{GroupChanges: true})
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
-
-	// A copy that has lost its daemon has missed orders. So it ends, and starts again without a book.
-	s := &standby{h: h, copies: *copies, book: newBook(), log: log.Default()}
+	s := &standby{h: h, copies: copies, book: newBook(), log: log.Default()}
 	err = s.run(ctx)
 	log.Printf("ending with %v", s.book)
-	if ctx.Err() == nil {
-		log.Fatal(err)
-	}
-	if err := h.Close(); err != nil {
-		log.Print(err) // The last answers may be lost, but the gateways repeat their orders.
-	}
+	return errors.Join(err, h.Close()) // Close tells whether the last sends may be lost.
 }

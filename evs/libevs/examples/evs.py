@@ -13,7 +13,7 @@ import os
 import signal
 import sys
 
-OK, LIBRARY, TIMEOUT, TRY_AGAIN, INVALID_PARAM, IN_SHUTDOWN = 1, 2, 5, 6, 7, 31
+OK, LIBRARY, TIMEOUT, TRY_AGAIN, INVALID_PARAM, IN_SHUTDOWN, SECURITY = 1, 2, 5, 6, 7, 31, 100
 ONE, ALL, BLOCKING, ONE_NONBLOCKING = 1, 2, 3, 4
 UNORDERED, FIFO, AGREED, SAFE = range(4)
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGALRM, signal.SIGUSR1, signal.SIGUSR2)
@@ -73,7 +73,7 @@ def last_error(handle: Handle) -> str:
 
 def check(code, handle=None):
     if code != OK:
-        raise Error(code, last_error(handle) if handle and code in (LIBRARY, IN_SHUTDOWN) else "")
+        raise Error(code, last_error(handle) if handle and code in (LIBRARY, IN_SHUTDOWN, SECURITY) else "")
 
 
 class Evs:

@@ -1,5 +1,23 @@
-/* Errors as text. */
+/* What errors mean. */
 #include "internal.h"
+
+/* end_error returns the error of a handle whose connection has ended: CS_ERR_SECURITY if the program is to stay away. */
+cs_error_t end_error(evs_handle_t handle)
+{
+	struct call c;
+	if (!call_begin(&c, handle))
+		return CS_ERR_LIBRARY;
+	answers_read_bye(&c.client->answers, 0);
+	bool expelled = load(&c.client->conn.expelled);
+	call_end(&c);
+	return expelled ? CS_ERR_SECURITY : CS_ERR_LIBRARY;
+}
+
+EXPORT int evs_x_temporary(cs_error_t error)
+{
+	return error == CS_ERR_TRY_AGAIN || error == CS_ERR_TIMEOUT || error == CS_ERR_NO_RESOURCES || error == CS_ERR_IN_SHUTDOWN ||
+	       error == CS_ERR_LIBRARY;
+}
 
 EXPORT const char *evs_x_strerror(cs_error_t error)
 {
@@ -31,7 +49,7 @@ EXPORT const char *evs_x_strerror(cs_error_t error)
 	case CS_ERR_IN_SHUTDOWN:
 		return "CS_ERR_IN_SHUTDOWN: the daemon was stopped";
 	case CS_ERR_SECURITY:
-		return "CS_ERR_SECURITY: this user does not have the permission";
+		return "CS_ERR_SECURITY: this user does not have the permission, or an operator has disconnected this program";
 	default:
 		return "an error that this library does not return";
 	}

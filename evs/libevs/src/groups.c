@@ -216,7 +216,7 @@ static cs_error_t change(evs_handle_t handle, const struct evs_group *groups, si
 		pthread_mutex_unlock(&c.client->requester.lock);
 	}
 	call_end(&c);
-	return err == CS_ERR_TIMEOUT ? CS_ERR_TRY_AGAIN : err;
+	return err == CS_ERR_TIMEOUT ? CS_ERR_TRY_AGAIN : explain(handle, err);
 }
 
 EXPORT cs_error_t evs_join(evs_handle_t handle, const struct evs_group *groups, size_t group_cnt)

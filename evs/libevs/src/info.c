@@ -12,7 +12,7 @@ EXPORT cs_error_t evs_x_flush(evs_handle_t handle, unsigned int timeout_ms)
 		return CS_ERR_BAD_HANDLE;
 	cs_error_t err = client_flush(c.client, timeout_ms != 0 ? timeout_ms : c.client->conn.timeout_ms);
 	call_end(&c);
-	return err == CS_ERR_TRY_AGAIN ? CS_ERR_TIMEOUT : err;
+	return err == CS_ERR_TRY_AGAIN ? CS_ERR_TIMEOUT : explain(handle, err);
 }
 
 EXPORT cs_error_t evs_x_info_get(evs_handle_t handle, evs_x_info_t *info)

@@ -25,6 +25,10 @@ struct handle {
 static inline struct handle *handle_of(const struct call *c) { return (struct handle *)c->client; }
 
 cs_error_t deliver_event(struct client *c, struct event *e); /* dispatch.c */
+cs_error_t end_error(evs_handle_t handle);                   /* error.c */
 void warn_of_quota(void);                                    /* quota.c */
+
+/* explain converts the result of a call that uses the connection. The core has one error for all its ends, as libcpg needs. */
+static inline cs_error_t explain(evs_handle_t handle, cs_error_t err) { return err == CS_ERR_LIBRARY ? end_error(handle) : err; }
 
 #endif

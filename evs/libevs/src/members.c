@@ -79,5 +79,5 @@ EXPORT cs_error_t evs_membership_get(evs_handle_t handle, unsigned int *local_no
 	if (err == CS_OK && local_nodeid != NULL)
 		*local_nodeid = c.client->conn.welcome.processor;
 	call_end(&c);
-	return err;
+	return explain(handle, err);
 }

@@ -350,10 +350,19 @@ static void texts(void)
 	CHECK(strlen(evs_x_version()) > 0);
 }
 
+/* A loop around evs_x_temporary must end after success, and after errors that would only come again. */
+static void final_results(void)
+{
+	static const cs_error_t final[] = {CS_OK, CS_ERR_SECURITY, CS_ERR_VERSION, CS_ERR_INVALID_PARAM, CS_ERR_BAD_HANDLE, CS_ERR_TOO_MANY_GROUPS};
+	for (unsigned i = 0; i < sizeof final / sizeof final[0]; i++)
+		IS(evs_x_temporary(final[i]), 0);
+}
+
 int main(int argc, char **argv)
 {
 	static const struct test tests[] = {
 		{"options", options}, {"whole_events", whole_events}, {"bad_arguments", bad_arguments}, {"lend", lend},
-		{"keep", keep}, {"more", more}, {"timed", timed}, {"group_changes", group_changes}, {"texts", texts}, {NULL, NULL}};
+		{"keep", keep}, {"more", more}, {"timed", timed}, {"group_changes", group_changes}, {"texts", texts},
+		{"final_results", final_results}, {NULL, NULL}};
 	return run_tests(tests, argc, argv);
 }

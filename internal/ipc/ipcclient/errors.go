@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"net"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -42,10 +43,32 @@ type endError struct{ reason error }
 func (e endError) Error() string   { return e.reason.Error() }
 func (e endError) Unwrap() []error { return []error{e.reason, ErrClosed} }
 
-var errDaemonEnded error = endError{errors.New("evs: the daemon has ended")}
+var (
+	errDaemonEnded error = endError{errors.New("evs: the daemon has ended")}
+	errNoDaemon          = errors.New("evs: no daemon listens")
+	errDaemonFull        = errors.New("evs: daemon: too many clients")
+)
 
 // errUntaken is the error of Close if the daemon may not have all messages that were sent.
 var errUntaken error = endError{errors.New("evs: messages may be lost: the daemon has ended or hangs, and has not confirmed all of them")}
+
+// lossError returns errUntaken for a connection that has ended for a cause. A program that only sends may not have heard yet
+// that it is to stay away, so the error then says that, too.
+func lossError(cause error) error {
+	if isExpulsion(cause) {
+		return fmt.Errorf("evs: messages may be lost: %w", cause)
+	}
+	return errUntaken
+}
+
+// isExpulsion reports whether an operator wants the program to stay away.
+func isExpulsion(err error) bool { return errors.Is(err, ErrDisconnected) || errors.Is(err, ErrDenied) }
+
+// Temporary is evs.Temporary. In a list of errors, as from errors.Join, an expulsion outweighs the others.
+func Temporary(err error) bool {
+	temporary := []error{errNoDaemon, errDaemonEnded, errDaemonFull, errUntaken, ErrSlow}
+	return !isExpulsion(err) && slices.ContainsFunc(temporary, func(kind error) bool { return errors.Is(err, kind) })
+}
 
 var statusErrors = map[ipc.Status]error{
 	ipc.StatusQueueFull:     ErrQueueFull,
@@ -53,13 +76,14 @@ var statusErrors = map[ipc.Status]error{
 	ipc.StatusNotJoined:     ErrNotJoined,
 	ipc.StatusTooManyGroups: ErrTooManyGroups,
 	ipc.StatusBadGuarantee:  ErrGuarantee,
-	ipc.StatusClosed:        ErrClosed,
+	ipc.StatusClosed:        errDaemonEnded,
 	ipc.StatusSlow:          ErrSlow,
 	ipc.StatusDenied:        ErrDenied,
 	ipc.StatusBadVersion:    ErrVersion,
 	ipc.StatusWouldBlock:    ErrWouldBlock,
 
-	ipc.StatusDisconnected: ErrDisconnected,
+	ipc.StatusDisconnected:   ErrDisconnected,
+	ipc.StatusTooManyClients: errDaemonFull,
 }
 
 // daemonError returns the error for the status of an answer.

@@ -14,10 +14,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"sync"
-	"syscall"
 	"time"
 
 	"stampede/evs"
@@ -164,7 +162,7 @@ func (n *node) open(ctx context.Context) (err error) {
 		if err == nil {
 			return n.h.Join(ctx, n.group, visitors)
 		}
-		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) && !errors.Is(err, evs.ErrClosed) {
+		if !evs.Temporary(err) {
 			return err
 		}
 		if err := await(ctx, time.After(5*time.Millisecond)); err != nil {
