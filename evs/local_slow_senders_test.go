@@ -251,7 +251,7 @@ func (echo) Restore(io.Reader) error     { return nil }
 func (w *holdUpWorld) openReplica(open func(evs.HandleOptions) (*evs.Handle, error), voters []evs.ProcessorID) *replica.Replica {
 	h, err := open(evs.HandleOptions{WhenFull: evs.OverflowBlock})
 	must(w.t, err)
-	r, err := replica.Open(w.ctx, h, echo{}, replica.Options{Name: "echo", Voters: voters})
+	r, err := replica.Open(w.ctx, h, echo{}, replica.Options{Name: "echo", InMemory: true, Voters: voters})
 	must(w.t, err)
 	w.t.Cleanup(func() { r.Close() })
 	return r

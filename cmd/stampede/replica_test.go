@@ -39,7 +39,7 @@ func (d *running) openReplica(t *testing.T, dir string, voters ...evs.ProcessorI
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := replica.Open(ctx, h, &counter{}, replica.Options{Name: "kv", Voters: voters, Dir: dir})
+	r, err := replica.Open(ctx, h, &counter{}, replica.Options{Name: "kv", Voters: voters, Dir: dir, InMemory: dir == ""})
 	if err != nil {
 		t.Fatal(err)
 	}

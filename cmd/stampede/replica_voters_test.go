@@ -17,6 +17,10 @@ func TestOneMoreFailure(t *testing.T) {
 		want   string
 	}{
 		{"all work", func(all []replica.Status) []replica.Status { return all }, "state    ready\n"},
+		{"one is in memory", func(all []replica.Status) []replica.Status {
+			all[0].Storage, all[1].Storage, all[2].Storage = "disk", "memory", "disk"
+			return all
+		}, "epoch    3\nstorage  disk at 1 3; memory at 2\n\n"},
 		{"one has had callers", func(all []replica.Status) []replica.Status {
 			all[1].AnswerP50, all[1].AnswerP99, all[1].AnswerP999 = 2e5, 3e6, 4e7
 			return all

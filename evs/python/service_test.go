@@ -94,7 +94,7 @@ func runService() {
 		check(err)
 		m := &numberer{}
 		allow := func(c net.Conn) replica.Access { return allow(m, c) }
-		r, err := replica.Open(ctx, h, m, replica.Options{Name: "numberer", Voters: voters, MinVersion: 1, MaxVersion: 1, KeepBytes: 12 << 20})
+		r, err := replica.Open(ctx, h, m, replica.Options{Name: "numberer", InMemory: true, Voters: voters, MinVersion: 1, MaxVersion: 1, KeepBytes: 12 << 20})
 		check(err)
 		starts.Go(func() { check(p.Start(ctx)) })
 		replicas[fmt.Sprint(i)] = r

@@ -21,7 +21,7 @@ func TestAbandonedCommand(t *testing.T) {
 		for id := 1; id <= 3; id++ {
 			states[id] = counters{}
 			var err error
-			rs[id], err = replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), states[id], replica.Options{Name: "c", Voters: []evs.ProcessorID{1, 2, 3}})
+			rs[id], err = replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), states[id], replica.Options{Name: "c", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}})
 			if err != nil {
 				t.Fatal(err)
 			}

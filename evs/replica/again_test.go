@@ -55,7 +55,7 @@ func (m *tallyFreezer) Freeze() func(io.Writer) error {
 }
 
 func alone(dir string) replica.Options {
-	return replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}, Dir: dir}
+	return replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}, Dir: dir, InMemory: dir == ""}
 }
 
 func count(t *testing.T, r *replica.Replica, want string) {

@@ -41,7 +41,7 @@ func (l load) request(t *testing.T, r *replica.Replica) func(context.Context, []
 // measure returns the median and the 99th percentile of the latency, in round trips of simulated time.
 func (l load) measure(t *testing.T, c *evstest.Cluster) (p50, p99 float64) {
 	const trip = time.Millisecond
-	o := replica.Options{Name: "trips", Voters: []evs.ProcessorID{1, 2, 3, 4, 5}[:l.voters], MinVersion: 1, MaxVersion: 1}
+	o := replica.Options{Name: "trips", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3, 4, 5}[:l.voters], MinVersion: 1, MaxVersion: 1}
 	c.Disturb(evstest.Faults{Delay: trip / 2})
 	var all []*replica.Replica
 	for _, id := range o.Voters {

@@ -29,7 +29,7 @@ func (echoes) Restore(io.Reader) error  { return nil }
 
 // openEcho opens one of two voters.
 func openEcho(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, m echoes) *replica.Replica {
-	r, err := replica.Open(t.Context(), c.Handle(id), m, replica.Options{Name: "echo", Voters: ids{1, 2}})
+	r, err := replica.Open(t.Context(), c.Handle(id), m, replica.Options{Name: "echo", InMemory: true, Voters: ids{1, 2}})
 	testenv.Must(t, err)
 	t.Cleanup(func() { r.Close() })
 	return r

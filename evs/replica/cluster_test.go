@@ -103,7 +103,7 @@ func (s *site) open(h *evs.Handle) (err error) {
 		o.Dir = s.dir()
 	}
 	s.m = s.c.machine()
-	s.r, err = replica.Open(testContext(s.c.t), h, s.m, o)
+	s.r, err = replica.Open(testContext(s.c.t), h, s.m, replica.OrInMemory(o))
 	if err == nil {
 		s.c.t.Cleanup(func() { s.r.Close() })
 	}

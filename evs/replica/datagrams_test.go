@@ -26,7 +26,7 @@ func TestDatagramsOfALoneCaller(t *testing.T) {
 			h, err := p.Handle(evs.HandleOptions{})
 			testenv.Must(t, err)
 			testenv.Must(t, p.Start(t.Context()))
-			replicas[id], err = replica.Open(t.Context(), h, counters{}, replica.Options{Name: "counters", Voters: ids{1, 2, 3}})
+			replicas[id], err = replica.Open(t.Context(), h, counters{}, replica.Options{Name: "counters", InMemory: true, Voters: ids{1, 2, 3}})
 			testenv.Must(t, err)
 			defer replicas[id].Close()
 			processors = append(processors, p)

@@ -34,7 +34,7 @@ func TestOtherState(t *testing.T) {
 				state["a name that nobody uses"] = 1
 			}
 			var err error
-			rs[id], err = replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), summed{state}, replica.Options{Name: "c", Voters: []evs.ProcessorID{1, 2, 3}})
+			rs[id], err = replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), summed{state}, replica.Options{Name: "c", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -86,7 +86,7 @@ func (w *drawnWorld) startTwice() {
 	w.Logf("host %d starts a second replica", h.id)
 	m := &drawnMachine{timedProgram: &timedProgram{host: h, history: &w.history}, events: &w.events}
 	handle := w.openHandle(h, evs.HandleOptions{})
-	second, err := Open(w.ctx, handle, m, o)
+	second, err := Open(w.ctx, handle, m, OrInMemory(o))
 	testenv.Must(w.T, err)
 	defer second.Close()
 	if err := w.try(second.Wait, 5*time.Second); !errors.Is(err, ErrConflict) {

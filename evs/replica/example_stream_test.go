@@ -27,7 +27,7 @@ func ExampleStream() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}})
+	r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1}})
 	if err != nil {
 		log.Fatal(err)
 	}

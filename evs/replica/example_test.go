@@ -43,7 +43,7 @@ func Example() {
 			log.Fatal(err)
 		}
 		// A real service has Dir as well.
-		r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}})
+		r, err := replica.Open(ctx, h, counters{}, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}})
 		if err != nil {
 			log.Fatal(err)
 		}

@@ -22,7 +22,7 @@ func TestPartition(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var rs [4]*replica.Replica
 		for id := 1; id <= 3; id++ {
-			rs[id], _ = replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), counters{}, options)
+			rs[id], _ = replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), counters{}, replica.OrInMemory(options))
 			defer rs[id].Close()
 		}
 		rs[3].Do(t.Context(), []byte("apples"))
@@ -33,7 +33,7 @@ func TestPartition(t *testing.T) {
 		c.Heal()
 		c.Crash(1)
 		rs[1].Close()
-		rs[1], _ = replica.Open(t.Context(), c.Handle(1), counters{}, options)
+		rs[1], _ = replica.Open(t.Context(), c.Handle(1), counters{}, replica.OrInMemory(options))
 		if count, err := rs[1].Do(t.Context(), []byte("apples")); err != nil || string(count) != "3" {
 			t.Errorf("%q, %v", count, err)
 		}
@@ -45,7 +45,7 @@ func TestManyClients(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		release := make(chan struct{})
 		m := wrong{counters{}, func([]byte) []byte { <-release; return nil }}
-		r, err := replica.Open(t.Context(), c.Handle(1), m, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}})
+		r, err := replica.Open(t.Context(), c.Handle(1), m, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -79,7 +79,7 @@ func TestEndedReplicaIsNotClosed(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		o := replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}}
 		open := func(id evs.ProcessorID, m replica.Machine) *replica.Replica {
-			r, err := replica.Open(t.Context(), c.Handle(id), m, o)
+			r, err := replica.Open(t.Context(), c.Handle(id), m, replica.OrInMemory(o))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -105,7 +105,7 @@ func TestEndedReplicaIsNotClosed(t *testing.T) {
 func openCounters(t *testing.T, c *evstest.Cluster, n int) (rs []*replica.Replica, end func()) {
 	rs = make([]*replica.Replica, n+1)
 	for id := 1; id <= n; id++ {
-		r, err := replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}})
+		r, err := replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), counters{}, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func openCounters(t *testing.T, c *evstest.Cluster, n int) (rs []*replica.Replic
 func openAt(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, o replica.Options) *replica.Replica {
 	t.Helper()
 	o.Name = "counters"
-	r, err := replica.Open(t.Context(), c.Handle(id), counters{}, o)
+	r, err := replica.Open(t.Context(), c.Handle(id), counters{}, replica.OrInMemory(o))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +198,7 @@ func TestTwoServicesWithOneName(t *testing.T) {
 			rs, end := openCounters(t, c, 3)
 			defer end()
 			for _, id := range voters[len(voters)-2:] {
-				r, err := replica.Open(t.Context(), c.Handle(id), counters{}, replica.Options{Name: "counters", Voters: voters})
+				r, err := replica.Open(t.Context(), c.Handle(id), counters{}, replica.Options{Name: "counters", InMemory: true, Voters: voters})
 				if err != nil {
 					t.Fatal(err)
 				}

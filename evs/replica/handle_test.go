@@ -21,7 +21,7 @@ import (
 func openOnHandle(t *testing.T, h *evs.Handle, dir string) *replica.Replica {
 	t.Helper()
 	o := replica.Options{Name: "s", Voters: []evs.ProcessorID{1, 2, 3}, Dir: dir, Logger: slog.New(slog.DiscardHandler)}
-	r, err := replica.Open(t.Context(), h, counters{}, o)
+	r, err := replica.Open(t.Context(), h, counters{}, replica.OrInMemory(o))
 	testenv.Must(t, err)
 	t.Cleanup(func() { r.Close() })
 	return r

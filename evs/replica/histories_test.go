@@ -170,7 +170,7 @@ func TestFoundingsDoNotMultiplyTheWait(t *testing.T) {
 			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 				open := func(id evs.ProcessorID, service int) *replica.Replica {
 					o := replica.Options{Name: fmt.Sprint("s", service), Voters: []evs.ProcessorID{1, 2}, Logger: slog.New(slog.DiscardHandler)}
-					r, err := replica.Open(t.Context(), c.Handle(id), counters{}, o)
+					r, err := replica.Open(t.Context(), c.Handle(id), counters{}, replica.OrInMemory(o))
 					testenv.Must(t, err)
 					return r
 				}

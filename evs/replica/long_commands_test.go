@@ -15,7 +15,7 @@ import (
 
 func TestCommandsOfAllLengthsArriveWhole(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		o := replica.Options{Name: "long", Voters: []evs.ProcessorID{1, 2}}
+		o := replica.Options{Name: "long", InMemory: true, Voters: []evs.ProcessorID{1, 2}}
 		var all []*replica.Replica
 		var applied [2][][sha256.Size]byte
 		for i, id := range o.Voters {

@@ -119,7 +119,7 @@ func TestReopeningExcludesTheReadFunctionsOfTheLastReplica(t *testing.T) {
 					o.Dir = t.TempDir()
 				}
 				use := func() *Replica {
-					r, err := Open(t.Context(), c.Handle(1), m, o)
+					r, err := Open(t.Context(), c.Handle(1), m, OrInMemory(o))
 					testenv.Must(t, err)
 					defer r.Close()
 					_, err = r.Do(t.Context(), nil)
@@ -158,7 +158,7 @@ func TestReopeningEndsWithItsContextWhileTheLastReplicaHangs(t *testing.T) {
 			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 				m := &observedMachine{onCall: func(string) {}}
 				use := func(ctx context.Context, h *evs.Handle) error {
-					r, err := Open(ctx, h, m, Options{Name: "observed", Voters: []evs.ProcessorID{1}})
+					r, err := Open(ctx, h, m, Options{Name: "observed", InMemory: true, Voters: []evs.ProcessorID{1}})
 					if err != nil {
 						return err
 					}

@@ -61,7 +61,7 @@ func TestMachineMayChangeItsCommands(t *testing.T) {
 						o.Dir = fmt.Sprint(dir, "/", id)
 					}
 					m := new(scribbler)
-					r, err := replica.Open(t.Context(), c.Handle(id), m, o)
+					r, err := replica.Open(t.Context(), c.Handle(id), m, replica.OrInMemory(o))
 					testenv.Must(t, err)
 					t.Cleanup(func() { r.Close() })
 					return r, m

@@ -101,6 +101,9 @@ func TestWrongOptions(t *testing.T) {
 	c := threeReplicas(t, t.TempDir())
 	s := c.sites[0]
 	s.do("a", "1")
+	if got := s.r.Status().Storage; got != "disk" {
+		t.Errorf("the storage is %q", got)
+	}
 	for _, test := range []struct {
 		o    replica.Options
 		text string
@@ -110,6 +113,8 @@ func TestWrongOptions(t *testing.T) {
 		{replica.Options{Name: "a/b"}, "Options.Name"},
 		{replica.Options{Name: "b", Voters: []evs.ProcessorID{1, 1}}, "listed twice"},
 		{replica.Options{Name: "b", Voters: []evs.ProcessorID{0}}, "not the ID"},
+		{replica.Options{Name: "b"}, "either Options.Dir, to keep the state on disk, or Options.InMemory"},
+		{replica.Options{Name: "b", Dir: t.TempDir(), InMemory: true}, "either Options.Dir"},
 		{replica.Options{Name: "counters", Dir: s.dir()}, "another program uses this directory"},
 	} {
 		r, err := replica.Open(testContext(t), s.handle(), counters{}, test.o)
@@ -156,7 +161,7 @@ func TestDifferentFounders(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var rs []*replica.Replica
 		for _, voters := range [][]evs.ProcessorID{{1, 2, 3}, {2, 3}} {
-			r, err := replica.Open(t.Context(), c.Handle(voters[0]), counters{}, replica.Options{Name: "c", Voters: voters})
+			r, err := replica.Open(t.Context(), c.Handle(voters[0]), counters{}, replica.Options{Name: "c", InMemory: true, Voters: voters})
 			testenv.Must(t, err)
 			defer r.Close()
 			rs = append(rs, r)

@@ -90,7 +90,7 @@ func withGuestbooks(t *testing.T, f func(*guestService)) {
 		s := &guestService{T: t}
 		o := replica.Options{Name: "guests", Voters: []evs.ProcessorID{1, 2, 3}, MinVersion: 1, MaxVersion: 1, Logger: slog.New(slog.DiscardHandler)}
 		for i, id := range o.Voters {
-			r, err := replica.Open(t.Context(), c.Handle(id), &s.books[i], o)
+			r, err := replica.Open(t.Context(), c.Handle(id), &s.books[i], replica.OrInMemory(o))
 			testenv.Must(t, err)
 			defer r.Close()
 			l := &s.listeners[i]

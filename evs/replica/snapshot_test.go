@@ -335,7 +335,7 @@ func TestSnapshotsWhileRestoring(t *testing.T) {
 		var rs [4]*replica.Replica
 		for id, m := range map[int]replica.Machine{1: counters{}, 2: counters{}, 3: slowRestoring{counters{}, release}} {
 			o.Dir = fmt.Sprint(dir, "/", id)
-			r, err := replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), m, o)
+			r, err := replica.Open(t.Context(), c.Handle(evs.ProcessorID(id)), m, replica.OrInMemory(o))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -47,7 +47,7 @@ func TestSpinningReplicaAcknowledgesWhileItsMachineIsSlow(t *testing.T) {
 		}}
 		var rs []*replica.Replica
 		for i, m := range []replica.Machine{slow, counters{}} {
-			o := replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2}, Spin: true}
+			o := replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1, 2}, Spin: true}
 			r, err := replica.Open(ctx, c.Handle(evs.ProcessorID(i+1)), m, o)
 			if err != nil {
 				t.Fatal(err)

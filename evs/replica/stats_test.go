@@ -67,7 +67,7 @@ func TestWritesAreMeasured(t *testing.T) {
 func TestAnswersAreMeasured(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		m := wrong{counters{}, func(command []byte) []byte { time.Sleep(time.Duration(len(command)) * time.Second); return nil }}
-		r, err := replica.Open(t.Context(), c.Handle(1), m, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}})
+		r, err := replica.Open(t.Context(), c.Handle(1), m, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1}})
 		if err != nil {
 			t.Fatal(err)
 		}

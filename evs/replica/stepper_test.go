@@ -99,7 +99,7 @@ func (d *diaries) open(id, low, high int) error {
 		o.Dir = fmt.Sprint(d.dir, "/", id)
 	}
 	d.machines[id] = new(diary)
-	r, err := Open(d.ctx, d.c.Handle(evs.ProcessorID(id)), d.machines[id], o)
+	r, err := Open(d.ctx, d.c.Handle(evs.ProcessorID(id)), d.machines[id], OrInMemory(o))
 	if err == nil {
 		d.replicas[id] = r
 	}

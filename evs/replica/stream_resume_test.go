@@ -21,7 +21,7 @@ func TestStreamResumesFromAReadAfterACrash(t *testing.T) {
 		o.Dir = t.TempDir()
 		for life := range 12 {
 			state := counters{}
-			r, err := replica.Open(t.Context(), c.Handle(1), state, o)
+			r, err := replica.Open(t.Context(), c.Handle(1), state, replica.OrInMemory(o))
 			testenv.Must(t, err)
 			var next int
 			testenv.Must(t, r.Read(t.Context(), func() {

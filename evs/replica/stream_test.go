@@ -25,7 +25,7 @@ import (
 func openVoters(t *testing.T, c *evstest.Cluster, o replica.Options, machines ...replica.Machine) (all []*replica.Replica) {
 	o.Name, o.Voters = "streams", []evs.ProcessorID{1, 2, 3}[:len(machines)]
 	for i, m := range machines {
-		r, err := replica.Open(t.Context(), c.Handle(o.Voters[i]), m, o)
+		r, err := replica.Open(t.Context(), c.Handle(o.Voters[i]), m, replica.OrInMemory(o))
 		testenv.Must(t, err)
 		t.Cleanup(func() { r.Close() })
 		all = append(all, r)
@@ -132,7 +132,7 @@ func TestSendBlocksWhileTheWindowIsFull(t *testing.T) {
 func TestUnansweredBytesOfAStreamAreLimited(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		o := replica.Options{Name: "streams", Voters: []evs.ProcessorID{1, 2}}
-		r, err := replica.Open(t.Context(), c.Handle(1), counters{}, o)
+		r, err := replica.Open(t.Context(), c.Handle(1), counters{}, replica.OrInMemory(o))
 		testenv.Must(t, err)
 		s := r.NewStream()
 		sendTimes(t, s, 64, string(make([]byte, 256<<10)))
@@ -311,13 +311,13 @@ func TestCommandsThatFollowResultsShareABatchOnDisk(t *testing.T) {
 		state := counters{}
 		slow := wrong{state, func([]byte) []byte { time.Sleep(time.Millisecond); return nil }} // so that Receive waits
 		o := replica.Options{Name: "streams", Voters: []evs.ProcessorID{1, 2}, Dir: t.TempDir()}
-		r, err := replica.Open(t.Context(), c.Handle(1), slow, o)
+		r, err := replica.Open(t.Context(), c.Handle(1), slow, replica.OrInMemory(o))
 		testenv.Must(t, err)
 		defer r.Close()
 		s := r.NewStream()
 		sendTimes(t, s, 10, "a") // one batch, because the service has not begun
 		o.Dir = t.TempDir()
-		other, err := replica.Open(t.Context(), c.Handle(2), counters{}, o)
+		other, err := replica.Open(t.Context(), c.Handle(2), counters{}, replica.OrInMemory(o))
 		testenv.Must(t, err)
 		defer other.Close()
 		var before uint64

@@ -104,7 +104,7 @@ func (s *timedService) start(h *timedHost) {
 	o := s.options
 	o.Dir = s.dirOf(h)
 	handle, m := s.prepare(p)
-	r, err := Open(s.ctx, handle, m, o)
+	r, err := Open(s.ctx, handle, m, OrInMemory(o))
 	testenv.Must(s.T, err)
 	p.replica = r
 	p.dial = r.DialWith(s.T, p.access)

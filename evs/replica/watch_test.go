@@ -20,7 +20,7 @@ import (
 func TestLogOfANewService(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var log bytes.Buffer
-		o := replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}}
+		o := replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}}
 		start := func(id evs.ProcessorID) *replica.Replica {
 			r, err := replica.Open(t.Context(), c.Handle(id), counters{}, o)
 			if err != nil {

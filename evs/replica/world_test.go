@@ -113,7 +113,7 @@ func (w *faultyWorld) start(id int) {
 	if w.wrap != nil {
 		machine = w.wrap(m)
 	}
-	r, err := replica.Open(w.t.Context(), w.c.Handle(evs.ProcessorID(id)), machine, o)
+	r, err := replica.Open(w.t.Context(), w.c.Handle(evs.ProcessorID(id)), machine, replica.OrInMemory(o))
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ func TestCounters(t *testing.T) {
 }
 
 func open(t *testing.T, h *evs.Handle) *replica.Replica {
-	r, err := replica.Open(t.Context(), h, counters{}, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}})
+	r, err := replica.Open(t.Context(), h, counters{}, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}})
 	if err != nil {
 		t.Fatal(err)
 	}

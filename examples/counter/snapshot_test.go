@@ -21,7 +21,7 @@ func TestRestoreGivesTheStateOfTheSnapshot(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		state := counters{}
-		r, err := replica.Open(t.Context(), c.Handle(1), state, replica.Options{Name: "counters", Voters: []evs.ProcessorID{1}})
+		r, err := replica.Open(t.Context(), c.Handle(1), state, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1}})
 		testenv.Must(t, err)
 		for range 300 {
 			name := testenv.AwkwardString(random)

@@ -83,7 +83,7 @@ func (c *cluster) start(id evs.ProcessorID, maxVersion int) {
 	}
 	x := &exchange{newBook()}
 	r, err := replica.Open(c.t.Context(), c.Handle(id), x,
-		replica.Options{Name: "exchange", Voters: []evs.ProcessorID{1, 2, 3}, MinVersion: 1, MaxVersion: maxVersion})
+		replica.Options{Name: "exchange", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}, MinVersion: 1, MaxVersion: maxVersion})
 	testenv.Must(c.t, err)
 	c.t.Cleanup(func() { r.Close() })
 	s := &site{replica: r, incoming: make(chan net.Conn), closed: make(chan struct{})}

@@ -141,7 +141,7 @@ func TestCertificateDecidesForWhichGatewayAClientActs(t *testing.T) {
 			t.Errorf("%v prints %q, want %q", cmd.Args[4:], out, text)
 		}
 	}
-	flags := []string{"-id", "1", "-voters", "1", "-bind", port.String(), "-peers", port.String(), "-listen", address}
+	flags := []string{"-id", "1", "-voters", "1", "-in-memory", "-bind", port.String(), "-peers", port.String(), "-listen", address}
 	want(command("replica", "replica", flags...), "TLS needs -max-version 3")
 	p, err := hosts.Start("exchange", command("replica", "replica", append(flags, "-max-version", "3")...))
 	testenv.Must(t, err)

@@ -21,7 +21,7 @@ func TestProgramInThePythonManualPrintsWhatItsCommentsSay(t *testing.T) {
 	t.Parallel()
 	port := testenv.FreePorts(t, "127.0.0.1", 1)[0]
 	address := net.JoinHostPort("127.0.0.2", fmt.Sprint(port.Port()))
-	cmd := exec.Command(os.Args[0], "replica", "-id", "1", "-voters", "1", "-bind", port.String(), "-peers", port.String(), "-listen", address)
+	cmd := exec.Command(os.Args[0], "replica", "-id", "1", "-voters", "1", "-in-memory", "-bind", port.String(), "-peers", port.String(), "-listen", address)
 	cmd.Env = append(os.Environ(), "EXCHANGE_MAIN=1")
 	p, err := hosts.Start("exchange", cmd)
 	testenv.Must(t, err)

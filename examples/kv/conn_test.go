@@ -37,7 +37,7 @@ func openWith(t *testing.T, memory int64, voters ...evs.ProcessorID) (s *server,
 		t.Fatal(err)
 	}
 	s = &server{store: &store{}, timeout: time.Hour, memory: memory, maxMessage: h.MaxMessageBytes()}
-	if s.replica, err = replica.Open(t.Context(), h, s.store, replica.Options{Name: "kv", Voters: voters}); err != nil {
+	if s.replica, err = replica.Open(t.Context(), h, s.store, replica.Options{Name: "kv", InMemory: true, Voters: voters}); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { s.replica.Close() })

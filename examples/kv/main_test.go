@@ -96,7 +96,7 @@ func TestDefaultFlagsReachVersion2(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
 	bind := testenv.FreePorts(t, "127.0.0.1", 1)[0].String()
-	c := dial(t, start(t, "-id", "1", "-voters", "1", "-bind", bind, "-peers", bind).address)
+	c := dial(t, start(t, "-id", "1", "-voters", "1", "-in-memory", "-bind", bind, "-peers", bind).address)
 	rig.Await(t, "the service is at version 2", func() error {
 		if info := c.do(t, "INFO"); !strings.Contains(info, "rules_version:2") {
 			return fmt.Errorf("INFO returns %q", info)

@@ -89,7 +89,7 @@ func run(t *testing.T, f func(c *cluster)) {
 // start starts a replica, or starts it again after a crash.
 func (c *cluster) start(id evs.ProcessorID) {
 	s := &server{state: &locks{}, timeout: 5 * time.Second}
-	o := replica.Options{Name: "lock", Voters: []evs.ProcessorID{1, 2, 3}, MaxVersion: c.version}
+	o := replica.Options{Name: "lock", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}, MaxVersion: c.version}
 	r, err := replica.Open(c.t.Context(), c.Handle(id), s.state, o)
 	if err != nil {
 		c.t.Fatal(err)

@@ -52,7 +52,7 @@ func TestReminderSurvivesACrash(t *testing.T) {
 		replicas := map[string]*replica.Replica{}
 		voters := []evs.ProcessorID{1, 2, 3}
 		for _, id := range voters {
-			r, err := replica.Open(t.Context(), c.Handle(id), &reminders{byTopic: map[uint64]reminder{}}, replica.Options{Name: "reminders", Voters: voters, MinVersion: 1, MaxVersion: 1})
+			r, err := replica.Open(t.Context(), c.Handle(id), &reminders{byTopic: map[uint64]reminder{}}, replica.Options{Name: "reminders", InMemory: true, Voters: voters, MinVersion: 1, MaxVersion: 1})
 			if err != nil {
 				t.Fatal(err)
 			}

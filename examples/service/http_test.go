@@ -25,7 +25,7 @@ func (nothing) Restore(io.Reader) error  { return nil }
 func TestReady(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		open := func(id evs.ProcessorID) *replica.Replica {
-			r, err := replica.Open(t.Context(), c.Handle(id), nothing{}, replica.Options{Name: "x", Voters: []evs.ProcessorID{1, 2}})
+			r, err := replica.Open(t.Context(), c.Handle(id), nothing{}, replica.Options{Name: "x", InMemory: true, Voters: []evs.ProcessorID{1, 2}})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -61,7 +61,7 @@ func TestMetricsOfProcessorAndReplica(t *testing.T) {
 		testenv.Must(t, p.Start(t.Context()))
 		h, err := p.Handle(evs.HandleOptions{})
 		testenv.Must(t, err)
-		r, err := replica.Open(t.Context(), h, nothing{}, replica.Options{Name: "x", Voters: []evs.ProcessorID{1}})
+		r, err := replica.Open(t.Context(), h, nothing{}, replica.Options{Name: "x", InMemory: true, Voters: []evs.ProcessorID{1}})
 		testenv.Must(t, err)
 		defer r.Close()
 		request, a := httptest.NewRequest("GET", "/metrics", nil), httptest.NewRecorder()
@@ -76,7 +76,7 @@ func TestMetricsOfProcessorAndReplica(t *testing.T) {
 
 // Wrong flags are told apart from failures after which a program can be started again.
 func TestWrongFlags(t *testing.T) {
-	s := Service{processor: evs.Config{ID: 1, FailureTimeout: time.Millisecond}}
+	s := Service{processor: evs.Config{ID: 1, FailureTimeout: time.Millisecond}, options: replica.Options{InMemory: true}}
 	if err := s.Run(nothing{}, nil); !errors.Is(err, errFlags) || !strings.Contains(err.Error(), "FailureTimeout") {
 		t.Error(err)
 	}

@@ -35,7 +35,7 @@ func TestOnlyAVersionBelowTheDefaultCausesAWarning(t *testing.T) {
 		flag.CommandLine = flag.NewFlagSet("lock", flag.PanicOnError)
 		s := New("lock")
 		s.VersionsWithDefault(0, 3, 2)
-		flag.CommandLine.Parse([]string{arg})
+		flag.CommandLine.Parse([]string{"-in-memory", arg})
 		var logged strings.Builder
 		log.SetOutput(&logged)
 		err := s.Run(nothing{}, nil) // It fails at once, because -id is missing.
@@ -45,18 +45,15 @@ func TestOnlyAVersionBelowTheDefaultCausesAWarning(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEmptyDataFlagCausesAWarning(t *testing.T) {
+func TestFlagsMustSayWhereTheDataAre(t *testing.T) {
 	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
-	defer log.SetOutput(log.Writer())
-	for arg, want := range map[string]bool{"-data=": true, "-data=dir": false, "-detect=1s": false} {
+	for args, refused := range map[string]bool{"": true, "-data=": true, "-data=dir -in-memory": true, "-data=dir": false, "-in-memory": false} {
 		flag.CommandLine = flag.NewFlagSet("kv", flag.PanicOnError)
 		s := New("kv")
-		flag.CommandLine.Parse([]string{arg})
-		var logged strings.Builder
-		log.SetOutput(&logged)
-		err := s.Run(nothing{}, nil) // It fails at once, because -id is missing.
-		if !errors.Is(err, errFlags) || strings.Contains(logged.String(), "only in memory") != want {
-			t.Errorf("%s: %v, and the log has %q", arg, err, &logged)
+		flag.CommandLine.Parse(strings.Fields(args))
+		err := s.Run(nothing{}, nil) // It fails in any case, because -id is missing.
+		if !errors.Is(err, errFlags) || strings.Contains(err.Error(), "-data with a directory, or -in-memory") != refused {
+			t.Errorf("%q: %v", args, err)
 		}
 	}
 }

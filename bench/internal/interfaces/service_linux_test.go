@@ -51,7 +51,7 @@ func runReplica(name, dir string) error {
 		return err
 	}
 	ctx := context.Background()
-	r, err := replica.Open(ctx, h, echo{}, replica.Options{Name: "echo", Voters: []evs.ProcessorID{1, 2, 3}, Dir: dir, MinVersion: 1, MaxVersion: 1})
+	r, err := replica.Open(ctx, h, echo{}, replica.Options{Name: "echo", Voters: []evs.ProcessorID{1, 2, 3}, Dir: dir, InMemory: dir == "", MinVersion: 1, MaxVersion: 1})
 	if err != nil {
 		return err
 	}

@@ -230,6 +230,7 @@ func TestRestore(t *testing.T) {
 		testenv.Must(t, client.Backup(t.Context(), o, &backup))
 		s.Crash(1)
 		s.options.Dir, s.options.Voters = t.TempDir(), nil
+		s.options.InMemory = false
 		testenv.Must(t, replica.RestoreBackup(&backup, s.options.Dir, "echo", 2))
 		s.start(2, &echo{})
 		wantError(t, call(t.Context(), c, "b"), client.ErrConflict, "restore")

@@ -29,7 +29,7 @@ func openLogging(t testing.TB, log *slog.Logger) *replica.Replica {
 	t.Cleanup(func() { p.Close() })
 	h, err := p.Handle(evs.HandleOptions{})
 	testenv.Must(t, err)
-	r, err := replica.Open(testenv.Context(t), h, &echo{}, replica.Options{Name: "echo", Voters: []evs.ProcessorID{1}, MinVersion: 1, MaxVersion: 1, Logger: log})
+	r, err := replica.Open(testenv.Context(t), h, &echo{}, replica.Options{Name: "echo", InMemory: true, Voters: []evs.ProcessorID{1}, MinVersion: 1, MaxVersion: 1, Logger: log})
 	testenv.Must(t, err)
 	t.Cleanup(func() { r.Close() })
 	testenv.Must(t, p.Start(testenv.Context(t)))

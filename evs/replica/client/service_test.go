@@ -120,7 +120,7 @@ type service struct {
 func simulate(t *testing.T, n int, f func(*testing.T, *service)) {
 	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		o := replica.Options{Name: "echo", Voters: []evs.ProcessorID{1, 2, 3}[:n], MinVersion: 1, MaxVersion: 1, Logger: slog.New(slog.DiscardHandler)}
+		o := replica.Options{Name: "echo", InMemory: true, Voters: []evs.ProcessorID{1, 2, 3}[:n], MinVersion: 1, MaxVersion: 1, Logger: slog.New(slog.DiscardHandler)}
 		f(t, &service{Cluster: c, t: t, options: o, allow: replica.AllowAll})
 	})
 }
