@@ -2,7 +2,14 @@
 
 
 class Error(Exception):
-    """The base class of this package's exceptions. Wrong arguments raise ValueError or TypeError instead."""
+    """The base class of this package's exceptions. Wrong arguments raise ValueError or TypeError instead.
+
+    temporary tells whether a new connection is worth a try: the daemon is absent, full or has ended, connecting has
+    timed out, or the program was too slow. It is false if an operator has disconnected the program or denies it a
+    right, and for the timeout of any other call.
+    """
+
+    temporary = False
 
 
 class ClosedError(Error):
@@ -16,6 +23,12 @@ class DeadlineError(Error, TimeoutError):
 class UnavailableError(Error, ConnectionError):
     """No daemon runs, or it has stopped. Connect again later."""
 
+    temporary = True
+
+
+class OpenDeadlineError(UnavailableError, DeadlineError):
+    """Connecting has timed out, as at boot, when the daemon's socket is open before the daemon runs."""
+
 
 class DisconnectedError(Error):
     """An operator has disconnected this program. Do not connect again."""
@@ -23,6 +36,8 @@ class DisconnectedError(Error):
 
 class SlowError(Error):
     """The daemon has disconnected this program because too many events were unread."""
+
+    temporary = True
 
 
 class DeniedError(Error, PermissionError):

@@ -1,43 +1,77 @@
-"""Exit handlers that can be removed without a trace.
-
-Before Python 3.14, atexit.unregister leaves an empty slot, and each later call of it walks over all of them. So
-handlers that are registered with no foreign one between them share a slot. That keeps the order of all handlers.
-"""
+"""Closes the blocking objects at exit, after all code that may still use them, such as the flush of a log handler."""
 
 from __future__ import annotations
 
 import atexit
 import os
 import sys
-from collections.abc import Callable
+import threading
 from contextlib import ExitStack
-from functools import partial
+from typing import Protocol
 
-_Handler = Callable[[], None]
-# This counts the empty slots, too, so it changes with each registration.
-_count_slots: Callable[[], int] | None = getattr(atexit, "_ncallbacks", None) if sys.version_info < (3, 14) else None
-_last_slot: dict[int, dict[_Handler, None]] = {}  # its handlers, by the number of slots after its registration
-os.register_at_fork(after_in_child=_last_slot.clear)  # multiprocessing may empty atexit in the child
+from ._threads import start_thread
+
+TIMEOUT: float | None = 10.0  # seconds for each object
 
 
-def register(handler: _Handler) -> Callable[[], object]:
-    """Has the effect of atexit.register, and returns a function that undoes it."""
-    if not _count_slots:
-        atexit.register(handler)
-        return partial(atexit.unregister, handler)
-    count = _count_slots()
-    handlers = _last_slot.get(count)
-    if handlers is None:
-        handlers = {}
-        atexit.register(_run, handlers)
-        _last_slot.clear()
-        _last_slot[count + 1] = handlers
-    handlers[handler] = None
-    return partial(handlers.pop, handler, None)
+class _Driver(Protocol):
+    def close(self, timeout: float | None) -> None: ...
 
 
-def _run(handlers: dict[_Handler, None]) -> None:
-    _last_slot.clear()
-    with ExitStack() as stack:  # It calls all of them, the last one first, even if some raise.
-        for handler in list(handlers):
-            stack.callback(handler)
+# This also keeps the garbage collector from closing the sockets of a dropped object before its driver has ended.
+_drivers: dict[_Driver, None] = {}
+_worker_pid = 0  # the worker of multiprocessing in which _start_closing is registered
+
+
+def add(driver: _Driver) -> None:
+    _drivers[driver] = None
+    if not _AfterExitHandlers.registered:
+        _AfterExitHandlers.registered = True
+        atexit.register(_AfterExitHandlers())
+
+
+def discard(driver: _Driver) -> None:
+    _drivers.pop(driver, None)
+
+
+def _close_all() -> None:
+    with ExitStack() as stack:  # It closes all of them, the last one first, even if some raise.
+        for driver in _drivers.copy():
+            stack.callback(driver.close, TIMEOUT)
+
+
+class _AfterExitHandlers:
+    """An exit handler cannot ask to run last. But CPython releases all handlers when they have run.
+
+    Threads still run then, and Python prints an exception to the standard error. The log's handlers are closed.
+    """
+
+    registered = False
+
+    def __call__(self) -> None:
+        if sys.implementation.name != "cpython":
+            _close_all()
+
+    def __del__(self) -> None:
+        _AfterExitHandlers.registered = False  # A worker of multiprocessing may release the handlers of its parent.
+        _close_all()
+
+
+def cover_worker() -> None:
+    """Has the objects closed also if this is a forked worker of multiprocessing, which may skip atexit."""
+    global _worker_pid  # noqa: PLW0603
+    multiprocessing = sys.modules.get("multiprocessing")
+    util = sys.modules.get("multiprocessing.util")
+    if not (multiprocessing and util and multiprocessing.parent_process()):
+        return
+    if _worker_pid != os.getpid() and multiprocessing.get_start_method(allow_none=True) != "spawn":
+        _worker_pid = os.getpid()
+        util.Finalize(None, start_thread, (_close_after_threads, "stampede close"), {"daemon": False}, exitpriority=0)
+
+
+def _close_after_threads() -> None:
+    """A worker runs its finalizers before it waits for its threads, which may still use the objects."""
+    me = threading.current_thread()
+    while others := [t for t in threading.enumerate() if t.name != me.name and not t.daemon and t.is_alive()]:
+        others[0].join()
+    _close_all()

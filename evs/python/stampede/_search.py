@@ -8,7 +8,6 @@ import random
 import re
 import socket
 import ssl
-import threading
 from collections.abc import Iterable
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -27,6 +26,7 @@ from ._link import (
     error_of,
     silent_for,
 )
+from ._threads import start_thread
 
 # All times are in seconds.
 _MIN_PAUSE = 0.02  # least time between two turns of the first address
@@ -94,7 +94,7 @@ def _look_up(name: str, port: int) -> Future[list[str]]:
         except Exception as error:
             future.set_exception(error)
 
-    threading.Thread(target=run, name="stampede lookup", daemon=True).start()
+    start_thread(run, "stampede lookup", daemon=True)
     return future
 
 

@@ -26,8 +26,8 @@ LONG = 600  # seconds that are enough on a busy machine
 
 # Without this, the end of a with statement or of the program would wait for only some seconds.
 PRELUDE = """
-from stampede import _blocking, _drivers, aio as _aio
-_drivers.CLOSE_TIMEOUT = _aio.CLOSE_TIMEOUT = None
+from stampede import _blocking, _drivers, _exit, aio as _aio
+_drivers.CLOSE_TIMEOUT = _aio.CLOSE_TIMEOUT = _exit.TIMEOUT = None
 _blocking._Resource.close.__defaults__ = _aio._Resource.close.__defaults__ = (None,)
 """
 exec(PRELUDE, {})
@@ -38,8 +38,12 @@ def wait_until(condition: Callable[[], object]) -> None:
         time.sleep(0.005)
 
 
-def interruptions() -> Iterator[Callable[..., None]]:
-    """Yields functions that make a call, and interrupt it one instruction of the package later each time."""
+def interrupt() -> None:
+    raise KeyboardInterrupt
+
+
+def interruptions(handler: Callable[[], object] = interrupt) -> Iterator[Callable[..., None]]:
+    """Yields functions that make a call, and run a signal handler one instruction of the package later each time."""
     if sys.version_info < (3, 11):
         raise unittest.SkipTest("exceptions from a trace function can crash this interpreter")
     turn, left = 0, -1
@@ -49,9 +53,10 @@ def interruptions() -> Iterator[Callable[..., None]]:
         if not frame.f_globals["__name__"].startswith("stampede"):
             return None
         frame.f_trace_opcodes = True
-        is_nop = frame.f_code.co_code[frame.f_lasti] == dis.opmap["NOP"]  # it has no handlers, and checks no signals
+        # These have no handlers, and check no signals. The second is new in Python 3.14.
+        is_nop = dis.opname[frame.f_code.co_code[frame.f_lasti]] in ("NOP", "NOT_TAKEN")
         if event == "opcode" and not is_nop and (left := left - 1) == -1:
-            raise KeyboardInterrupt
+            handler()
         return trace
 
     def attempt(call: Callable[..., object], *args: object) -> None:
@@ -74,13 +79,13 @@ def receive_under_signals(source: stampede.Connection | stampede.Follower, count
     """Receives events while a signal handler often raises an exception."""
     events, armed = [], False
 
-    def interrupt(*_: object) -> None:
+    def interrupt_once(*_: object) -> None:
         nonlocal armed
         if armed:
             armed = False
             raise KeyboardInterrupt
 
-    signal.signal(signal.SIGALRM, interrupt)
+    signal.signal(signal.SIGALRM, interrupt_once)
     signal.setitimer(signal.ITIMER_REAL, 0.0001, 0.0001)
     try:
         while len(events) < count:
