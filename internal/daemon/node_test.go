@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,43 +41,6 @@ func TestNodeClient(t *testing.T) {
 	}))`
 	if out, err := node(socket, "-e", tooLong, client); err != nil || !strings.Contains(out, "max-message") {
 		t.Errorf("a message that is too long: %v, it printed %q", err, out)
-	}
-}
-
-// Joining the chunks of a long message again and again takes quadratic time, and so does a long queue at a generator.
-func TestNodeClientDoesLinearWork(t *testing.T) {
-	testenv.Real(t)
-	testenv.NeedCommand(t, "node")
-	t.Parallel()
-	const program = `require('../../examples/node/stampede.js').connect().then(async (c) => {
-		const generators = Object.getPrototypeOf(async function* () {}).prototype, { next } = generators, { concat } = Buffer;
-		let joined = 0, queued = 0;
-		Buffer.concat = (list, length) => {
-			const all = concat(list, length);
-			joined += all.length;
-			return all;
-		};
-		generators.next = function () {
-			this.calls = (this.calls ?? 0) + 1;
-			queued = Math.max(queued, this.calls);
-			return next.call(this).finally(() => this.calls--);
-		};
-		await c.join('g');
-		const sent = [require('node:crypto').randomBytes(1 << 20), ...Array.from({ length: 100 }, (_, i) => Buffer.alloc(i, i))];
-		await Promise.all(sent.map((data) => c.send('g', data)));
-		let intact = true;
-		for (const data of sent) intact &&= data.equals((await c.receive()).data);
-		console.log(intact, joined, queued);
-		await c.close();
-	})`
-	c := exec.CommandContext(testenv.Context(t), "node", "-e", program)
-	c.Env = append(os.Environ(), "STAMPEDE_SOCKET="+newRig(t, ServerOptions{}).socket)
-	out, err := c.CombinedOutput()
-	var intact bool
-	var joined, queued int
-	fmt.Sscan(string(out), &intact, &joined, &queued)
-	if err != nil || !intact || joined > 3<<20 || queued != 1 {
-		t.Errorf("%v; whether the messages are intact, the bytes joined, and the longest queue: %s", err, out)
 	}
 }
 

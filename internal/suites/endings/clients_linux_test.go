@@ -36,7 +36,7 @@ var clients = []client{
 	{name: "libcpg", build: buildWithLibcpg, endings: allEndings, inFlight: 1, corosync: true},
 	{name: "Python", build: pythonSender("blocking"), endings: allEndings, inFlight: 1},
 	{name: "asyncio", build: pythonSender("asyncio"), endings: allEndings, inFlight: 1},
-	{name: "Node.js", build: nodeSender, endings: []ending{daemonStops, terminated, exits, closes}, inFlight: 16},
+	{name: "Node.js", build: nodeSender, endings: allEndings, inFlight: 16},
 	{name: "shell", build: shellSender, endings: []ending{daemonStops, terminated, exits}, inFlight: 1, shell: true},
 }
 

@@ -1,7 +1,7 @@
 // Sends bursts of numbered messages, and checks what returns. The function script in interfaces_linux_test.go explains
 // the arguments.
 'use strict';
-const { connect } = require('../../../../examples/node/stampede.js');
+const { connect } = require('../../../../evs/node/index.js');
 
 const [size, burst, ...lengths] = process.argv.slice(2).map(Number);
 const payload = Buffer.alloc(size, 'x');

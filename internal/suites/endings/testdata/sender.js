@@ -3,10 +3,10 @@
 'use strict';
 const fs = require('node:fs');
 const { setTimeout: sleep } = require('node:timers/promises');
-const { connect } = require('../../../../examples/node/stampede.js');
+const { connect } = require('../../../../evs/node/index.js');
 
 const ending = process.argv[2], [size, count, pause] = process.argv.slice(3, 6).map(Number);
-const record = fs.openSync(process.argv[6], 'r+'), last = ending === 'exit' || ending === 'close' ? count : Infinity;
+const record = fs.openSync(process.argv[6], 'r+'), last = ['exit', 'exec', 'close'].includes(ending) ? count : Infinity;
 let begun = 0, succeeded = 0;
 
 async function send(client) {
@@ -21,5 +21,6 @@ connect().then(async (client) => {
   const results = await Promise.allSettled(Array.from({ length: pause ? 1 : 16 }, () => send(client)));
   console.log(results[0].reason?.message ?? 'done');
   if (ending === 'exit') process.exit(0);
+  if (ending === 'exec') process.execve('/bin/true');
   await client.close().catch((error) => console.log(error.message));
 });

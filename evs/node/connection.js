@@ -1,0 +1,137 @@
+/** @import { Abortable, Connection, ConnectOptions, Event, Groups } from './stampede.d.ts' */
+/** @import { Answer } from './records.js' */
+import { addAbortListener } from 'node:events';
+import { closedError, StampedeError } from './errors.js';
+import { Inbox } from './inbox.js';
+import { decodeGroups, encodeGroups, encodeHello, encodeMessage, encodeRequest, FLUSH, JOIN, LEAVE } from './records.js';
+import { Requests } from './requests.js';
+import { findDaemon } from './socket.js';
+import { abortable } from './waiting.js';
+
+/** @param {string | ConnectOptions} options */
+export async function connect(options = {}) {
+  const { path, name = 'node', groupChanges = false, queueBytes = 0, signal } =
+    typeof options === 'string' ? { path: options } : options;
+  const hello = encodeHello(name, groupChanges, queueBytes);
+  const requests = new Requests(), inbox = new Inbox();
+
+  async function handshake() {
+    const found = path || await findDaemon();
+    signal?.throwIfAborted(); // Dialing would revive a destroyed socket.
+    await requests.socket.dial(found);
+    /** @type {Answer} */
+    const { welcome } = await new Promise((resolve, reject) => void requests.ask(hello, resolve, reject));
+    signal?.throwIfAborted();
+    await inbox.attach(found, welcome.ticket);
+    return welcome;
+  }
+
+  try {
+    /** @type {Answer['welcome']} */
+    const welcome = await abortable(signal, (resolve, reject) => void handshake().then(resolve, reject));
+    return newConnection(requests, inbox, welcome, groupChanges);
+  } catch (error) {
+    requests.abort(closedError());
+    inbox.destroy();
+    if (!(error instanceof DOMException && error.name === 'TimeoutError')) throw error;
+    throw new StampedeError('UNAVAILABLE', 'the daemon has not answered: run stampede status to see why', error);
+  }
+}
+
+/**
+ * The methods do not use this, so programs can pass them as callbacks.
+ * @param {Requests} requests
+ * @param {Inbox} inbox
+ * @param {Answer['welcome']} welcome
+ * @param {boolean} groupChanges
+ * @returns {Connection}
+ */
+function newConnection(requests, inbox, { processor, incarnation, origin, maxMessage, maxGroups }, groupChanges) {
+  /** @type {Set<string>} */
+  const joined = new Set();
+  /** @type {{ groups: Groups, encoded: Buffer } | undefined} the last group that was sent to */
+  let destination;
+  /** @type {Promise<void> | undefined} */
+  let closed;
+
+  // The events come first, and then the reason for the end.
+  void inbox.ended.then(async (malformed) => {
+    if (malformed) requests.abort(malformed);
+    inbox.finish(malformed ?? await requests.ended);
+  });
+
+  /**
+   * Messages can still come after a leave. With group changes they count, up to the event that marks the leave.
+   * @param {Event} event
+   */
+  const isWanted = (event) => event.type !== 'message' || groupChanges || event.groups.some((name) => joined.has(name));
+  /** @param {Event} event */
+  const isWantedMessage = (event) => event.type === 'message' && isWanted(event);
+
+  /**
+   * @param {(event: Event) => boolean} wants
+   * @param {Abortable} [options]
+   */
+  const take = (wants, options) => abortable(options?.signal, (resolve, reject) => inbox.take({ wants, resolve, reject }));
+
+  /**
+   * Joins or leaves. The set changes at once, because messages can overtake the answer. So an abort withdraws nothing.
+   * @param {number} op
+   * @param {Groups} groups
+   * @param {Abortable} [options]
+   */
+  const changeGroups = (op, groups, options) => abortable(options?.signal, (resolve, reject) => {
+    const encoded = encodeGroups(groups, maxGroups);
+    requests.ask(encodeRequest(op, encoded), resolve, reject);
+    for (const name of decodeGroups(encoded)) {
+      if (op === JOIN) joined.add(name);
+      else joined.delete(name);
+    }
+  });
+
+  /** @param {Abortable} [options] */
+  async function* events(options) {
+    while (true) {
+      let event;
+      try {
+        event = await take(isWanted, options);
+      } catch (error) {
+        if (closed) return;
+        throw error;
+      }
+      yield event;
+    }
+  }
+
+  /** @param {AbortSignal} [signal] */
+  async function close(signal) {
+    using _ = signal && addAbortListener(signal, () => requests.abort(closedError()));
+    inbox.close();
+    await requests.close().finally(() => inbox.destroy());
+  }
+
+  return {
+    processor, incarnation, origin, maxMessage, events,
+    [Symbol.asyncIterator]: events,
+    join: (groups, options) => changeGroups(JOIN, groups, options),
+    leave: (groups, options) => changeGroups(LEAVE, groups, options),
+    send: (groups, data, options) => abortable(options?.signal, (resolve, reject) => {
+      const payload = bytesOf(data);
+      if (payload.length > maxMessage) throw new RangeError(`the message is longer than max-message, ${maxMessage} bytes`);
+      if (typeof groups !== 'string' || groups !== destination?.groups) { // An array may have changed.
+        destination = { groups, encoded: encodeGroups(groups, maxGroups) };
+      }
+      return requests.ask(encodeMessage(destination.encoded, payload, options?.guarantee ?? 'agreed'), resolve, reject);
+    }),
+    flush: (options) => abortable(options?.signal, (resolve, reject) => requests.ask(encodeRequest(FLUSH), resolve, reject)),
+    receive: (options) => take(isWantedMessage, options),
+    close: (options) => (closed ??= close(options?.signal)),
+  };
+}
+
+/** @param {string | ArrayBufferView | ArrayBuffer} data */
+function bytesOf(data) {
+  if (data instanceof Uint8Array) return data;
+  if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength);
+  return Buffer.from(/** @type {string} */ (data)); // It also takes an ArrayBuffer, and refuses what has no bytes.
+}

@@ -1,0 +1,123 @@
+/** @import { Event } from './stampede.d.ts' */
+import { closedError, errorOf, StampedeError } from './errors.js';
+import { Answer, ATTACH, encodeRequest, EventDecoder } from './records.js';
+import { RecordSocket } from './socket.js';
+import { Queue } from './waiting.js';
+
+/**
+ * @typedef {object} Receiver
+ * @property {(event: Event) => boolean} wants says which events it takes; it drops the others before the first of them
+ * @property {(event: any) => void} resolve
+ * @property {(error: Error) => void} reject
+ */
+
+/**
+ * An Inbox reads the event socket, and gives each event to the receiver that has waited longest.
+ *
+ * It stops reading as soon as the program is behind. So a backlog stays in the daemon, which limits it, and which
+ * sees from each read that the program is alive.
+ */
+export class Inbox {
+  #socket = new RecordSocket({
+    onRecord: (record) => this.#onRecord(record),
+    onRead: () => this.#onRead(),
+    onEnd: (error) => this.#ended.resolve(error),
+  });
+
+  #decoder = new EventDecoder();
+  /** @type {Queue<Event>} */
+  #events = new Queue();
+  /** @type {Queue<Receiver>} */
+  #receivers = new Queue();
+  #behind = false; // whether events of an earlier read are still in the queue
+  #closed = false;
+  /** @type {((answer: Answer) => void) | undefined} takes the first record, which is no event */
+  #onAttached;
+  /** @type {PromiseWithResolvers<StampedeError | undefined>} */
+  #ended = Promise.withResolvers();
+  /** @type {StampedeError | undefined} what receivers get after the last event */
+  #error;
+
+  /** Resolves when the socket has ended, to an error if an event was malformed. */
+  get ended() {
+    return this.#ended.promise;
+  }
+
+  /**
+   * Makes the second connection.
+   * @param {string} path
+   * @param {Buffer} ticket
+   */
+  async attach(path, ticket) {
+    /** @type {Promise<Answer>} */
+    const attached = new Promise((resolve) => void (this.#onAttached = resolve));
+    await this.#socket.dial(path);
+    this.#socket.write(encodeRequest(ATTACH, undefined, ticket));
+    const answer = await Promise.race([attached, this.ended]);
+    if (answer instanceof Answer && answer.status === 0) return;
+    // Even a denial is temporary here: the ticket may have expired, or be that of a daemon that has ended since.
+    const cause = answer instanceof Answer ? errorOf(answer) : answer;
+    throw new StampedeError('UNAVAILABLE', `the second connection has failed: ${cause?.message ?? 'it has ended'}`, cause);
+  }
+
+  /**
+   * Queues a receiver, and returns a function that withdraws it.
+   * @param {Receiver} receiver
+   */
+  take(receiver) {
+    const place = this.#receivers.push(receiver);
+    this.#serve();
+    return () => void this.#receivers.remove(place);
+  }
+
+  /** @param {Buffer} record */
+  #onRecord(record) {
+    if (this.#onAttached) {
+      this.#onAttached(new Answer(record));
+      this.#onAttached = undefined;
+    } else if (!this.#closed) {
+      const event = this.#decoder.decode(record);
+      if (event) this.#events.push(event);
+    }
+  }
+
+  // One read ahead is allowed, so that a program that keeps up does not pause and resume the socket for each.
+  #onRead() {
+    const pauses = this.#behind;
+    this.#serve();
+    this.#behind = this.#events.first !== undefined;
+    return !pauses;
+  }
+
+  #serve() {
+    while (this.#receivers.first && this.#events.first) {
+      const event = /** @type {Event} */ (this.#events.shift());
+      if (this.#receivers.first.wants(event)) this.#receivers.shift()?.resolve(event);
+    }
+    if (this.#events.first) return;
+    if (this.#behind) this.#socket.resume();
+    this.#behind = false;
+    while (this.#error && this.#receivers.first) this.#receivers.shift()?.reject(this.#error);
+  }
+
+  /**
+   * Makes receivers fail after the last event. Only the first error counts.
+   * @param {StampedeError} error
+   */
+  finish(error) {
+    this.#error ??= error;
+    this.#serve();
+  }
+
+  /** Makes receivers fail at once. It goes on reading, so that a stopping daemon does not wait for this program. */
+  close() {
+    this.#closed = true;
+    this.#events = new Queue();
+    this.#error = closedError();
+    this.#serve();
+  }
+
+  destroy() {
+    this.#socket.destroy();
+  }
+}

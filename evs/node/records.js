@@ -1,0 +1,300 @@
+// The records of docs/ipc.md, without any I/O.
+/** @import { Configuration, Event, GroupChange, Groups, Guarantee, Message } from './stampede.d.ts' */
+import { StampedeError } from './errors.js';
+
+export const HELLO = 1, JOIN = 2, LEAVE = 3, MCAST = 4, FLUSH = 5, ATTACH = 9, BYE = 255;
+const DELIVER = 1, TRANSITIONAL = 2, REGULAR = 3, GROUP = 6;
+
+const GROUP_CHANGES = 2, WANTS_ATTACH = 16; // flags of hello
+const CONFIRM = 4; // flag of mcast
+const MAY_HAVE_LOST = 1; // flag of bye
+const SAME_GROUPS = 1; // flag of deliver
+const QUORATE = 1, COUNTED = 2; // flags of regular
+
+/** @type {readonly Guarantee[]} */
+const GUARANTEES = ['unordered', 'fifo', 'agreed', 'safe'];
+const GROUP_BYTES = 32, NAME_BYTES = 64;
+const MAX_RECORD_BYTES = 128 << 20; // twice the longest message
+const READ_BYTES = 64 << 10;
+const LOOKAHEAD_BYTES = 1 << 10;
+const NOTHING = Buffer.alloc(0);
+
+/** @param {number} length */
+const padded = (length) => (length + 7) & ~7;
+
+/** Splitter provides the memory into which a socket reads, and finds the records in it. */
+export class Splitter {
+  // Records are views of this buffer, so it is replaced when it is full, and never reused.
+  #buffer = NOTHING;
+  #start = 0; // where the next record begins
+  #end = 0; // where the next read begins
+  #needed = 8; // bytes that the next record is known to take
+
+  /**
+   * Returns the memory for the next read. A long record gets a buffer of its own. That holds only the beginning of the
+   * next record, which is all that must then be copied.
+   */
+  space() {
+    if (this.#start + this.#needed > this.#buffer.length) {
+      const fresh = Buffer.allocUnsafeSlow(Math.max(READ_BYTES, this.#needed + LOOKAHEAD_BYTES));
+      this.#end = this.#buffer.copy(fresh, 0, this.#start, this.#end);
+      this.#start = 0;
+      this.#buffer = fresh;
+    }
+    return this.#buffer.subarray(this.#end);
+  }
+
+  /**
+   * Passes on the records that a read of so many bytes has completed.
+   * @param {number} bytes
+   * @param {(record: Buffer) => void} onRecord
+   */
+  advance(bytes, onRecord) {
+    this.#end += bytes;
+    while (this.#end - this.#start >= this.#needed) {
+      const start = this.#start, length = this.#buffer.readUInt32LE(start);
+      if (length < 8 || length > MAX_RECORD_BYTES) throw new RangeError(`a record has ${length} bytes`);
+      this.#needed = padded(length);
+      if (this.#end - start < this.#needed) return;
+      this.#start += this.#needed;
+      this.#needed = 8;
+      onRecord(this.#buffer.subarray(start, start + length));
+    }
+  }
+}
+
+/**
+ * Returns a request without its id.
+ * @param {number} op
+ * @param {Uint8Array} groups the result of encodeGroups
+ * @param {Uint8Array} body
+ */
+export function encodeRequest(op, groups = NOTHING, body = NOTHING, flags = 0) {
+  const length = 16 + groups.length + body.length, record = Buffer.allocUnsafe(padded(length));
+  record.writeDoubleLE(0, record.length - 8); // the padding
+  record.writeUInt32LE(length, 0);
+  record.writeUInt32LE(op | flags << 8, 4);
+  record.writeUInt32LE(groups.length / GROUP_BYTES, 12);
+  record.set(groups, 16);
+  record.set(body, 16 + groups.length);
+  return record;
+}
+
+/**
+ * @param {Buffer} request
+ * @param {number} id
+ */
+export function setID(request, id) {
+  request.writeUInt32LE(id, 8);
+}
+
+/**
+ * @param {string} name
+ * @param {boolean} groupChanges
+ * @param {number} queueBytes
+ */
+export function encodeHello(name, groupChanges, queueBytes) {
+  if (!Number.isSafeInteger(queueBytes) || queueBytes < 0) throw new RangeError(`queueBytes cannot be ${queueBytes}`);
+  const body = Buffer.alloc(16 + NAME_BYTES);
+  body.write('STPD\x01\0\x01\0'); // versions 1 to 1
+  body.writeBigUInt64LE(BigInt(queueBytes), 8);
+  const length = 16 + body.write(name, 16);
+  return encodeRequest(HELLO, NOTHING, body.subarray(0, length), WANTS_ATTACH | (groupChanges ? GROUP_CHANGES : 0));
+}
+
+/**
+ * @param {Uint8Array} groups the result of encodeGroups
+ * @param {Uint8Array} payload
+ * @param {Guarantee} guarantee
+ */
+export function encodeMessage(groups, payload, guarantee) {
+  const code = GUARANTEES.indexOf(guarantee);
+  if (code < 0) throw new RangeError(`there is no guarantee ${guarantee}: use one of ${GUARANTEES.join(', ')}`);
+  const record = encodeRequest(MCAST, groups, payload, CONFIRM);
+  record[6] = code;
+  return record;
+}
+
+/**
+ * @param {Groups} groups
+ * @param {number} maxGroups
+ */
+export function encodeGroups(groups, maxGroups) {
+  const names = Array.isArray(groups) ? groups : [groups];
+  if (names.length > maxGroups) throw new RangeError(`${names.length} groups are too many: use at most ${maxGroups}`);
+  const encoded = Buffer.alloc(GROUP_BYTES * names.length);
+  for (const [i, name] of names.entries()) {
+    if (typeof name !== 'string') throw new TypeError(`the name of a group must be a string, not ${typeof name}`);
+    if (Buffer.byteLength(name) > GROUP_BYTES) throw new RangeError(`the group name ${name} has more than 32 bytes`);
+    encoded.write(name, GROUP_BYTES * i);
+  }
+  return encoded;
+}
+
+/** @param {Buffer} encoded */
+export function decodeGroups(encoded) {
+  const names = [];
+  for (let at = 0; at < encoded.length; at += GROUP_BYTES) {
+    names.push(encoded.toString('utf8', at, at + GROUP_BYTES).replace(/\0+$/, ''));
+  }
+  return names;
+}
+
+/** An answer is a view of its record. Most are confirmations, of which only the first fields are read. */
+export class Answer {
+  #record;
+
+  /** @param {Buffer} record */
+  constructor(record) {
+    this.#record = record;
+    this.op = record[4];
+    this.status = record.readUInt16LE(6);
+    this.id = record.readUInt32LE(8);
+  }
+
+  get body() {
+    return this.#record.subarray(24);
+  }
+
+  /** Whether a bye says that accepted messages may be lost. */
+  get mayHaveLost() {
+    return (this.#record[5] & MAY_HAVE_LOST) !== 0;
+  }
+
+  /** The fields of the answer to hello. */
+  get welcome() {
+    const body = this.body;
+    if (body.length < 24) throw new StampedeError('FAILED', 'the welcome is too short: check the path of the socket');
+    return {
+      ticket: this.#record.subarray(16, 24),
+      origin: body.readUInt16LE(2),
+      processor: body.readUInt32LE(4),
+      incarnation: decimal(body, 8),
+      maxMessage: body.readUInt32LE(16),
+      maxGroups: body.readUInt32LE(20),
+    };
+  }
+}
+
+/** EventDecoder decodes the events of one connection, in which a message can have the groups of the previous one. */
+export class EventDecoder {
+  /** @type {readonly string[]} */
+  #groups = [];
+  // Formatting an incarnation takes longer than all else in a message, so the last one is kept with its two halves.
+  #incarnation = { low: 0, high: 0, text: '0' };
+
+  /**
+   * Returns undefined for an unknown type, and throws a RangeError for a malformed record.
+   * @param {Buffer} record
+   * @returns {Event | undefined}
+   */
+  decode(record) {
+    switch (record[4]) {
+      case DELIVER: return this.#message(record);
+      case TRANSITIONAL: case REGULAR: return decodeConfiguration(record);
+      case GROUP: return decodeGroupChange(record);
+      default: return undefined;
+    }
+  }
+
+  /**
+   * @param {Buffer} record
+   * @returns {Message}
+   */
+  #message(record) {
+    const start = 32 + GROUP_BYTES * record.readUInt16LE(30), guarantee = GUARANTEES[record[6]];
+    if (start > record.length || !guarantee) throw new RangeError('a message has a wrong header');
+    if (!(record[5] & SAME_GROUPS)) this.#groups = Object.freeze(decodeGroups(record.subarray(32, start)));
+    const low = record.readInt32LE(16), high = record.readInt32LE(20);
+    if (low !== this.#incarnation.low || high !== this.#incarnation.high) {
+      this.#incarnation = { low, high, text: decimal(record, 16) };
+    }
+    return {
+      type: 'message',
+      data: record.subarray(start),
+      groups: this.#groups,
+      guarantee,
+      sender: record.readUInt32LE(24),
+      incarnation: this.#incarnation.text,
+      origin: record.readUInt16LE(28),
+      number: messageNumber(record),
+    };
+  }
+}
+
+/**
+ * @param {Buffer} record
+ * @returns {Configuration}
+ */
+function decodeConfiguration(record) {
+  let at = 64;
+  const member = () => {
+    const id = record.readUInt32LE(at), incarnation = decimal(record, at + 8);
+    at += 16;
+    return { id, incarnation };
+  };
+  return {
+    type: record[4] === REGULAR ? 'regular' : 'transitional',
+    id: `${decimal(record, 8)}.${record.readUInt32LE(24)}.${decimal(record, 16)}`,
+    members: list(record.readUInt32LE(28), member),
+    left: list(record.readUInt32LE(52), member),
+    joined: list(record.readUInt32LE(56), member),
+    quorate: record[5] & COUNTED ? (record[5] & QUORATE) !== 0 : null,
+  };
+}
+
+/**
+ * @param {Buffer} record
+ * @returns {GroupChange}
+ */
+function decodeGroupChange(record) {
+  let at = 72;
+  const program = () => {
+    const entry = record.subarray(at), length = 24 + entry.readUInt16LE(18);
+    at += padded(length);
+    return {
+      processor: entry.readUInt32LE(8),
+      incarnation: decimal(entry, 0),
+      origin: entry.readUInt16LE(16),
+      pid: entry.readUInt32LE(12),
+      name: entry.toString('utf8', 24, length),
+    };
+  };
+  return {
+    type: 'group',
+    group: decodeGroups(record.subarray(40, 72))[0],
+    number: messageNumber(record),
+    members: list(record.readUInt32LE(28), program),
+    joined: list(record.readUInt32LE(32), program),
+    left: list(record.readUInt32LE(36), program),
+  };
+}
+
+/**
+ * Reads so many entries. It allocates nothing ahead, so a wrong count only makes next throw at the end of the record.
+ * @template T
+ * @param {number} count
+ * @param {() => T} next
+ */
+function list(count, next) {
+  const entries = [];
+  while (entries.length < count) entries.push(next());
+  return entries;
+}
+
+/**
+ * Returns a field of 64 bits as text, which unlike a BigInt fits into JSON.
+ * @param {Buffer} record
+ * @param {number} at
+ */
+function decimal(record, at) {
+  return record.readBigUInt64LE(at).toString();
+}
+
+/**
+ * A processor counts its messages from 1, so their numbers stay exact in a double.
+ * @param {Buffer} record
+ */
+function messageNumber(record) {
+  return record.readUInt32LE(8) + record.readUInt32LE(12) * 2 ** 32;
+}

@@ -1,0 +1,72 @@
+import { addAbortListener } from 'node:events';
+
+/**
+ * Returns a promise that begin settles, or that the signal rejects first. Then it calls the function that begin has
+ * returned. It does so at once, so that no result can go to a caller who has given up.
+ * @template T
+ * @param {AbortSignal | undefined} signal
+ * @param {(resolve: (value: T) => void, reject: (reason: unknown) => void) => (() => void) | void} begin
+ * @returns {Promise<T>}
+ */
+export function abortable(signal, begin) {
+  if (!signal) return new Promise(begin);
+  /** @type {Disposable | undefined} */
+  let listener;
+  return new Promise((resolve, reject) => {
+    signal.throwIfAborted();
+    const cancel = begin(resolve, reject);
+    listener = addAbortListener(signal, () => {
+      cancel?.();
+      reject(signal.reason);
+    });
+  }).finally(() => listener?.[Symbol.dispose]());
+}
+
+/**
+ * @template T
+ * @typedef {{ value: T, previous: Place<T>, next: Place<T> }} Place
+ */
+
+/**
+ * A queue whose operations take constant time. Array.prototype.shift copies a long array.
+ * @template T
+ */
+export class Queue {
+  /** The list is a ring, in which this place has no value. */
+  #ends = /** @type {Place<T>} */ ({ value: undefined });
+
+  constructor() {
+    this.#ends.previous = this.#ends.next = this.#ends;
+  }
+
+  /** @returns {T | undefined} */
+  get first() {
+    return this.#ends.next.value;
+  }
+
+  /** @param {T} value */
+  push(value) {
+    const place = { value, previous: this.#ends.previous, next: this.#ends };
+    place.previous.next = this.#ends.previous = place;
+    return place;
+  }
+
+  /** @returns {T | undefined} */
+  shift() {
+    const place = this.#ends.next;
+    this.remove(place);
+    return place.value;
+  }
+
+  /**
+   * Removes a place, and reports whether it was still in the queue.
+   * @param {Place<T>} place
+   */
+  remove(place) {
+    if (place.next === place) return false;
+    place.previous.next = place.next;
+    place.next.previous = place.previous;
+    place.previous = place.next = place;
+    return true;
+  }
+}
