@@ -67,7 +67,7 @@ export class Inbox {
   take(receiver) {
     const place = this.#receivers.push(receiver);
     this.#serve();
-    return () => void this.#receivers.remove(place);
+    return () => this.#receivers.remove(place);
   }
 
   /** @param {Buffer} record */

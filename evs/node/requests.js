@@ -37,8 +37,8 @@ export class Requests {
 
   /** @type {Queue<Call>} */
   #unwritten = new Queue();
-  /** @type {Map<number, Call>} */
-  #unanswered = new Map();
+  /** @type {Queue<Call>} Answers come in order, except those of flushes. */
+  #unanswered = new Queue();
   /** @type {Call[]} the calls of the latest write */
   #batch = [];
   #batchBytes = Buffer.allocUnsafeSlow(BATCH_BYTES); // It is reused, because only one write is under way at a time.
@@ -72,7 +72,7 @@ export class Requests {
     if (this.#refusal) throw this.#refusal;
     const place = this.#unwritten.push({ record, serial: ++this.#serial, resolve, reject });
     this.#write();
-    return () => void this.#unwritten.remove(place);
+    return () => this.#unwritten.remove(place);
   }
 
   #write = () => {
@@ -93,7 +93,7 @@ export class Requests {
       bytes += call.record.length;
       if (bytes > BATCH_BYTES && this.#batch.length > 0) break;
       this.#unwritten.shift();
-      this.#unanswered.set(idOf(call), call);
+      this.#unanswered.push(call);
       setID(call.record, idOf(call));
       this.#batch.push(call);
     }
@@ -114,10 +114,7 @@ export class Requests {
     await setImmediate();
     if (this.#end) return;
     const error = new StampedeError('UNAVAILABLE', 'the daemon is stopping');
-    for (const call of this.#batch) {
-      this.#unanswered.delete(idOf(call));
-      call.reject(error);
-    }
+    for (const call of this.#batch) this.#unanswered.removeFirst((other) => other === call)?.reject(error);
     this.#refuse(error);
   }
 
@@ -135,9 +132,8 @@ export class Requests {
       this.abort(errorOf(answer));
       return;
     }
-    const call = this.#unanswered.get(answer.id);
+    const call = this.#unanswered.removeFirst((call) => idOf(call) === answer.id);
     if (!call) return;
-    this.#unanswered.delete(answer.id);
     if (answer.status !== 0) {
       call.reject(errorOf(answer));
       return;
@@ -156,8 +152,7 @@ export class Requests {
     this.#end = reason;
     this.socket.destroy();
     const error = this.#closing ? closedError() : reason; // The bye that close asks for is no reason to connect again.
-    for (const call of this.#unanswered.values()) call.reject(error);
-    this.#unanswered.clear();
+    while (this.#unanswered.first) this.#unanswered.shift()?.reject(error);
     this.#refuse(error);
     this.#ended.resolve(reason);
   }
@@ -165,7 +160,7 @@ export class Requests {
   /** Lets the calls finish, and waits for the bye. It rejects if accepted messages may be lost. */
   async close() {
     this.#closing = true;
-    const isIdle = this.#unanswered.size === 0 && !this.#unwritten.first;
+    const isIdle = !this.#unanswered.first && !this.#unwritten.first;
     if (isIdle && this.#accepted <= this.#secured) this.abort(closedError());
     this.#write();
     // Seconds are counted, so that the time in which this program is busy does not pass for the daemon's silence.

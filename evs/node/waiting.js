@@ -28,7 +28,8 @@ export function abortable(signal, begin) {
  */
 
 /**
- * A queue whose operations take constant time. Array.prototype.shift copies a long array.
+ * A queue as a linked list. Array.prototype.shift copies a long array, and the discarded tables of a busy Map keep its
+ * values alive until a full garbage collection.
  * @template T
  */
 export class Queue {
@@ -59,14 +60,24 @@ export class Queue {
   }
 
   /**
-   * Removes a place, and reports whether it was still in the queue.
+   * Removes and returns the first value that matches, if there is one.
+   * @param {(value: T) => boolean} matches
+   * @returns {T | undefined}
+   */
+  removeFirst(matches) {
+    let place = this.#ends.next;
+    while (place !== this.#ends && !matches(place.value)) place = place.next;
+    if (place !== this.#ends) this.remove(place);
+    return place.value;
+  }
+
+  /**
+   * Removes a place, unless it has left the queue before.
    * @param {Place<T>} place
    */
   remove(place) {
-    if (place.next === place) return false;
     place.previous.next = place.next;
     place.next.previous = place.previous;
     place.previous = place.next = place;
-    return true;
   }
 }

@@ -56,6 +56,12 @@ test('the daemon of the user is found only in a private directory', async (t) =>
   assert.equal(await findDaemon(), '/run/stampede/stampede.sock');
 });
 
+test('a path with @ is an abstract socket', async (t) => {
+  const name = crypto.randomUUID();
+  await mock(t, (socket) => socket.end(answer(BYE, { status: 15 })), `\0${name}`);
+  await assert.rejects(connect(`@${name}`), final('DISCONNECTED'));
+});
+
 test('a stop is temporary, and comes after the last message', async (t) => {
   const daemon = await startDaemon(t), c = await daemon.connect();
   await c.send('g', 'last');
