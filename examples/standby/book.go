@@ -12,7 +12,8 @@ import (
 // maxOrder is the greatest length of an order. Any order fits into a chunk.
 const maxOrder = 128 << 10
 
-// A book is the state of the service: the orders that it has accepted, each as "GATEWAY NUMBER TEXT".
+// A book is the state of the service: the orders that it has accepted, each as "GATEWAY NUMBER/ANSWERED TEXT".
+// ANSWERED is how many answers the gateway had when it sent the order.
 // All copies get the same orders in the same sequence, so their books stay equal.
 type book struct {
 	orders []string
@@ -29,11 +30,17 @@ func newBook() *book {
 
 // enter adds an order unless the book has it already, and returns the answer, "NUMBER PLACE". The answer is empty
 // if the order is malformed, or if an earlier order of its gateway is missing. The gateway then repeats both.
+// The answer is "lost" if the book lacks an order that was answered, as after a restart of all copies.
 func (b *book) enter(order string) (gateway, answer string) {
 	gateway, rest, _ := strings.Cut(order, " ")
-	digits, _, _ := strings.Cut(rest, " ")
+	numbers, _, _ := strings.Cut(rest, " ")
+	digits, answeredDigits, _ := strings.Cut(numbers, "/")
 	number, err := strconv.Atoi(digits)
+	answered, _ := strconv.Atoi(answeredDigits)
 	next := len(b.places[gateway]) + 1
+	if answered >= next {
+		return gateway, "lost"
+	}
 	if err != nil || number < 1 || number > next || len(order) > maxOrder {
 		return gateway, ""
 	}

@@ -40,7 +40,14 @@ func testFaults(t *testing.T, burst, size int) {
 	g := startGateway(t, c.Hosts[0], burst, size)
 	g.awaitAnswers(t, burst)
 
-	t.Log("the primary crashes")
+	t.Log("the primary freezes, and returns")
+	testenv.Must(t, copies[0].Process.Signal(syscall.SIGSTOP))
+	g.awaitAnswers(t, 100)
+	logged := len(copies[0].Log(t))
+	testenv.Must(t, copies[0].Process.Signal(syscall.SIGCONT))
+	awaitReady(t, copies[0], logged)
+
+	t.Log("a copy crashes")
 	copies[0].Stop(t, syscall.SIGKILL)
 	g.awaitAnswers(t, 20)
 

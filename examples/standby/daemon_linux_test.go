@@ -79,3 +79,14 @@ func TestProgramsOutliveTheirDaemonButObeyAnOperator(t *testing.T) {
 	h.wantEnd(h.copy, disconnected, "disconnected by an operator")
 	h.wantEnd(h.gateway, 1, "CS_ERR_SECURITY")
 }
+
+func TestGatewayTellsThatAllCopiesHaveRestarted(t *testing.T) {
+	h := startHost(t)
+	h.order()
+	h.gateway.Await(t, "(?m)^1 1$")
+	h.copy.Stop(t, syscall.SIGKILL)
+	h.order()
+	h.gateway.Await(t, "order 2 gets no answer")
+	h.startCopy()
+	h.wantEnd(h.gateway, 1, "has lost its book")
+}

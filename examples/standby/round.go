@@ -12,7 +12,11 @@ import (
 // All get the same reports, so all choose the same book and the same primary.
 type round struct {
 	id      roundID
+	members []address          // the copies that take part: all, except those that have fallen silent
 	reports map[address]report // nil unless the copy waits for reports
+
+	beats int             // how many heartbeats the members have sent in this round
+	heard map[address]int // the value of beats at each member's last heartbeat
 
 	open     bool     // whether a majority has the chosen book, so that orders are accepted
 	primary  bool     // whether this copy answers them
@@ -37,12 +41,12 @@ type report struct {
 }
 
 // begin starts a round. That abandons any transfer, so a donor's death needs no rule of its own.
-func (s *standby) begin(ctx context.Context, e evs.Event) error {
-	s.round = round{id: roundID{s.config.ID, e.Sender, e.Number}}
+func (s *standby) begin(ctx context.Context, e evs.Event, members []address) error {
+	s.round = round{id: roundID{s.config.ID, e.Sender, e.Number}, members: members, heard: map[address]int{}}
 	switch {
-	case len(s.members) == 0: // This copy has not seen its own join yet.
-	case len(s.members) > s.copies:
-		s.log.Printf("waiting: %d programs are in the group standby, but -copies is %d", len(s.members), s.copies)
+	case len(members) > s.copies:
+		s.log.Printf("waiting: %d programs are in the group standby, but -copies is %d", len(members), s.copies)
+	case !slices.Contains(members, s.self()): // This copy was silent, or has not seen its own join yet.
 	default:
 		s.round.reports = map[address]report{}
 		own := report{Quorate: s.config.Quorate, Trusted: s.trusted, Term: s.term, Orders: len(s.book.orders), Digest: s.book.digest()}
@@ -57,7 +61,7 @@ func (s *standby) collect(ctx context.Context, from address, r report) error {
 		return nil
 	}
 	s.round.reports[from] = r
-	if len(s.round.reports) < len(s.members) {
+	if len(s.round.reports) < len(s.round.members) {
 		return nil
 	}
 	reports := s.round.reports
@@ -69,8 +73,8 @@ func (s *standby) collect(ctx context.Context, from address, r report) error {
 func (s *standby) decide(ctx context.Context, reports map[address]report) error {
 	var best report
 	trusted, quorate := 0, false
-	for _, m := range s.members {
-		r := reports[address{m.Processor.ID, m.Handle}]
+	for _, a := range s.round.members {
+		r := reports[a]
 		if best.Digest == "" || cmp.Or(cmp.Compare(r.Term, best.Term), cmp.Compare(r.Orders, best.Orders)) > 0 {
 			best = r
 		}
@@ -90,14 +94,14 @@ func (s *standby) decide(ctx context.Context, reports map[address]report) error 
 	}
 	// Each answered order is in a majority of the books, so any majority has it, unless a copy has forgotten it.
 	// The quorum cannot tell that, because it counts daemons.
-	if trusted <= s.copies/2 && len(s.members) < s.copies {
+	if trusted <= s.copies/2 && len(reports) < s.copies {
 		s.log.Printf("waiting for more copies: %d of %d have a book", trusted, s.copies)
 		return nil
 	}
 
 	var holders []address
-	for _, m := range s.members {
-		if a := (address{m.Processor.ID, m.Handle}); reports[a].Digest == best.Digest {
+	for _, a := range s.round.members {
+		if reports[a].Digest == best.Digest {
 			holders = append(holders, a)
 		}
 	}

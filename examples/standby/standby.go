@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"log"
 
@@ -31,6 +32,7 @@ type message struct {
 	Round   roundID
 	Report  *report
 	Again   bool // The sender has caught up, and asks for a new round.
+	Beat    bool // The sender still handles its events.
 	Request *request
 	Chunk   *chunk
 }
@@ -48,9 +50,9 @@ type standby struct {
 	// It becomes true when the copy has the right book, or knows that a majority has it.
 	trusted bool
 
-	config       evs.ConfigChange  // the last regular configuration
-	transitional bool              // whether a Transitional event has followed it
-	members      []evs.GroupMember // the members of copiesGroup
+	config       evs.ConfigChange // the last regular configuration
+	transitional bool             // whether a Transitional event has followed it
+	members      []address        // the members of copiesGroup
 	round        round
 }
 
@@ -69,15 +71,30 @@ func (s *standby) run(ctx context.Context) error {
 	if err := s.join(ctx); err != nil {
 		return err
 	}
-	for e, err := range s.h.Events(ctx) {
-		if err == nil {
-			err = s.handle(ctx, e)
+	return s.serve(ctx, s.handle)
+}
+
+// serve passes the events to handle, and sends the heartbeats in between. So a copy that hangs in an event falls silent.
+func (s *standby) serve(ctx context.Context, handle func(context.Context, evs.Event) error) error {
+	for {
+		interval, cancel := context.WithTimeout(ctx, beatInterval)
+		var err error
+		for e, failure := range s.h.Events(interval) {
+			if err = failure; err == nil {
+				err = handle(ctx, e)
+			}
+			if err != nil {
+				break
+			}
+		}
+		cancel()
+		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+			err = s.send(ctx, evs.Agreed, copiesGroup, message{Beat: true})
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
 }
 
 func (s *standby) handle(ctx context.Context, e evs.Event) error {
@@ -87,14 +104,17 @@ func (s *standby) handle(ctx context.Context, e evs.Event) error {
 	case evs.Regular:
 		s.config = *e.Config
 		s.transitional = false
-		return s.begin(ctx, e)
+		return s.begin(ctx, e, s.members)
 	case evs.GroupChanged:
 		if e.GroupChange.Group != copiesGroup {
 			return nil
 		}
-		s.members = e.GroupChange.Members
+		s.members = nil
+		for _, m := range e.GroupChange.Members {
+			s.members = append(s.members, address{m.Processor.ID, m.Handle})
+		}
 		if e.Number != 0 { // Otherwise a Regular event follows, which begins the round.
-			return s.begin(ctx, e)
+			return s.begin(ctx, e, s.members)
 		}
 	case evs.Deliver:
 		if e.Groups()[0] == ordersGroup {
@@ -138,7 +158,9 @@ func (s *standby) receive(ctx context.Context, e evs.Event) error {
 	case m.Report != nil:
 		return s.collect(ctx, from, *m.Report)
 	case m.Again:
-		return s.begin(ctx, e)
+		return s.begin(ctx, e, s.round.members)
+	case m.Beat:
+		return s.noteBeat(ctx, e, from)
 	case m.Request != nil:
 		return s.donate(ctx, from, *m.Request)
 	case m.Chunk != nil && s.round.fetch != nil:

@@ -56,17 +56,33 @@ func (w *world) startCopy(host evs.ProcessorID) {
 	w.copies[host] = s
 	ctx := w.t.Context()
 	testenv.Must(w.t, s.join(ctx))
-	go func() {
-		for e, err := range h.Events(ctx) {
-			if before := w.hook(); err == nil && before != nil {
-				before(s, e)
-			}
-			if err != nil || s.handle(ctx, e) != nil {
-				return
-			}
+	go s.serve(ctx, func(ctx context.Context, e evs.Event) error {
+		if before := w.hook(); before != nil {
+			before(s, e)
 		}
-	}()
+		return s.handle(ctx, e)
+	})
 }
+
+// freeze makes the copy of a host hang in its next event for which when is true, until thaw is called.
+func (w *world) freeze(host evs.ProcessorID, when func(*standby, evs.Event) bool) (thaw func()) {
+	ctx, thaw := context.WithCancel(w.t.Context())
+	frozen := w.copies[host]
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	earlier := w.before
+	w.before = func(s *standby, e evs.Event) {
+		if earlier != nil {
+			earlier(s, e)
+		}
+		if s == frozen && when(s, e) {
+			<-ctx.Done()
+		}
+	}
+	return thaw
+}
+
+func atOnce(*standby, evs.Event) bool { return true }
 
 func (w *world) hook() func(*standby, evs.Event) {
 	w.mu.Lock()
@@ -82,7 +98,7 @@ func (w *world) order(ctx context.Context, p *evs.Processor, gateway string, cou
 	}
 	defer h.Close()
 	for answered < count {
-		order := fmt.Sprintf("%s %d %s", gateway, answered+1, strings.Repeat("x", size))
+		order := fmt.Sprintf("%s %d/%d %s", gateway, answered+1, answered, strings.Repeat("x", size))
 		if ctx.Err() != nil || h.McastGroups(ctx, evs.Safe, []evs.Group{ordersGroup}, []byte(order)) != nil {
 			break
 		}
@@ -164,6 +180,46 @@ func TestAJoinerGetsTheBookAlthoughItsDonorDies(t *testing.T) {
 	})
 }
 
+func TestAFrozenCopyIsReplacedAndReturns(t *testing.T) {
+	for host := range evs.ProcessorID(3) {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.wantAnswers(2, "before", 5, 10, 5)
+			thaw := w.freeze(host+1, atOnce)
+			w.wantAnswers(2, "frozen", 5, 10, 5)
+			w.Partition(host + 1)
+			time.Sleep(2 * time.Second)
+			w.Heal() // The round of the merge waits for the frozen copy again.
+			time.Sleep(2 * time.Second)
+			w.wantAnswers(2, "merged", 5, 10, 5)
+			thaw()
+			w.wantAnswers(2, "thawed", 5, 10, 5)
+			w.wantBooks(1, 2, 3)
+		})
+	}
+}
+
+func TestAJoinerGetsTheBookAlthoughItsDonorFreezes(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.wantAnswers(1, "first", 40, 60_000, 40)
+		w.copies[3].h.Close()
+		w.freeze(2, func(s *standby, e evs.Event) bool { return e.Kind == evs.Deliver && e.Groups()[0] == s.self().inbox() })
+		w.startCopy(3)
+		w.wantBooks(1, 3)
+	})
+}
+
+func TestOneCopyBesideTwoFrozenOnesStopsAnswering(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		thawSecond, thawThird := w.freeze(2, atOnce), w.freeze(3, atOnce)
+		time.Sleep(10 * time.Second)
+		w.wantAnswers(1, "gateway", 5, 10, 0)
+		thawSecond()
+		w.wantAnswers(1, "gateway", 5, 10, 5)
+		thawThird()
+		w.wantBooks(1, 2, 3)
+	})
+}
+
 func TestAMinorityAnswersNothingAndCatchesUpAfterTheMerge(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.wantAnswers(1, "before", 5, 10, 5)
@@ -209,7 +265,13 @@ func TestAnsweredOrdersSurviveRandomFaults(t *testing.T) {
 		for _, host := range []evs.ProcessorID{1, 2} {
 			gateways.Go(func() { w.order(ctx, w.processors[host], fmt.Sprint("gateway", host), 1e6, 100) })
 		}
-		for range 3 {
+		for host := range evs.ProcessorID(3) {
+			thaw := w.freeze(host+1, atOnce)
+			time.Sleep(2 * time.Second)
+			w.Chaos(3 * time.Second)
+			time.Sleep(4 * time.Second)
+			thaw()
+			time.Sleep(2 * time.Second)
 			w.Chaos(3 * time.Second)
 			w.Crash(3)
 			w.boot(3)
@@ -222,7 +284,7 @@ func TestAnsweredOrdersSurviveRandomFaults(t *testing.T) {
 }
 
 func FuzzEnter(f *testing.F) {
-	f.Add("a 1 x\na 1 x\na 3 y\nb 1\na 2 z")
+	f.Add("a 1 x\na 1 x\na 3 y\nb 1\na 2/1 z\nc 2/1")
 	f.Fuzz(func(t *testing.T, orders string) {
 		b, copied := newBook(), newBook()
 		for order := range strings.SplitSeq(orders, "\n") {
