@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"testing"
@@ -168,4 +169,21 @@ func TestOnlyExpectedExcludesAndAdmits(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestProcessorWithoutAVoteLogsWhy(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		var log logLines
+		config := c.Config(4)
+		config.Logger = slog.New(&log)
+		config.Expect.Count = 3
+		p, err := evs.New(config)
+		must(t, err)
+		must(t, p.SetExpected(evs.Expected{Count: 4}))
+		must(t, p.SetExpected(evs.Expected{Count: 2}))
+		must(t, p.Close())
+		if lines := log.with("processor 4 has no vote"); len(lines) != 2 {
+			t.Errorf("the log has %q, want a line for each number below 4", lines)
+		}
+	})
 }

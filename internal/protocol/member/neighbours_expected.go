@@ -27,6 +27,14 @@ func expectationOf(v Voters) wire.Note {
 	return n
 }
 
+// asList returns the note of a setting that lists its voters, and means the same as the setting of n.
+func asList(n wire.Note) wire.Note {
+	if n.Digest != [4]byte{} {
+		return n
+	}
+	return expectationOf(Voters{IDs: Voters{Count: int(n.Expected)}.List(), Count: int(n.Expected)})
+}
+
 // noteExpected takes over what a peer's Join or Beacon says that it expects.
 func (n *neighbours) noteExpected(p *peer, j *wire.Join) {
 	note, _ := j.Note(p.id)
@@ -43,7 +51,7 @@ func (n *neighbours) noteExpected(p *peer, j *wire.Join) {
 // unknown.
 func (n *neighbours) expectDifference(p *peer) string {
 	own, other := n.expects, p.expects
-	if !n.cfg.countsVotes() || other.Expected == 0 || other == own {
+	if !n.cfg.countsVotes() || other.Expected == 0 || other == own || asList(other) == asList(own) {
 		return ""
 	}
 	const cure = ": set the same expect on all hosts, and reload"
