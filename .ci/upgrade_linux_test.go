@@ -12,7 +12,7 @@ import (
 )
 
 // TestPackagesUpgradeFromTheLastRelease upgrades a cluster of three host by host, under load and with unchanged settings.
-// The other two hosts keep the quorum, and lose no message.
+// While the second host is upgraded, the key changes, too. The other two hosts keep the quorum, and lose no message.
 func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 	dist := released(t)
 	debian := emptyDebian(t)
@@ -30,7 +30,6 @@ func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 	}()
 	s.onAll(t, "dpkg -i last/stampede_*.deb; echo 'expect = [1, 2, 3]' >>/etc/stampede/stampede.toml")
 	s.formCluster(t)
-	s.onAll(t, "sha256sum /etc/stampede/* >/run/settings")
 
 	for i, m := range all {
 		others := slices.Delete(slices.Clone(all), i, i+1)
@@ -45,9 +44,17 @@ func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 			o.Await(t, "its first message returns", func() bool { return o.try(fmt.Sprintf("grep -q ^%d: /run/received", name)).err == nil })
 		}
 
-		m.restarts(t, "dpkg -i stampede_*.deb")
-		s.onAll(t, "stampede wait --members 3 --timeout 5m")
-		m.run(t, "cmp /proc/$("+showDaemon+")/exe /usr/bin/stampede; sha256sum --check --quiet /run/settings")
+		upgrade := func() {
+			m.run(t, "sha256sum /etc/stampede/* >/run/settings")
+			m.restarts(t, "dpkg -i stampede_*.deb")
+			s.onAll(t, "stampede wait --members 3 --timeout 5m")
+			m.run(t, "cmp /proc/$("+showDaemon+")/exe /usr/bin/stampede; sha256sum --check --quiet /run/settings")
+		}
+		if i == 1 {
+			s.changeKeyAround(t, upgrade)
+		} else {
+			upgrade()
+		}
 
 		for _, o := range others {
 			o.run(t, "touch /run/upgraded")
@@ -56,9 +63,9 @@ func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 			(<-sent).wantSuccess(t)
 		}
 		m.run(t, "stampede send --group news --wait end")
-		for j, o := range others {
+		for _, o := range others {
 			o.stopListening(t)
-			o.wantQuorumThroughout(t, j < i)
+			o.wantQuorumThroughout(t)
 		}
 		order := others[0].run(t, "sha256sum </run/received").stdout
 		for name, o := range others {
@@ -66,6 +73,20 @@ func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 		}
 		t.Logf("host %d: %s messages during its upgrade", i+1, others[0].run(t, "wc -l </run/received").stdout)
 	}
+}
+
+// changeKeyAround changes the key, and calls halfway while all key files have both. The third host runs the last release, and
+// so needs keys add.
+func (s *site) changeKeyAround(t *testing.T, halfway func()) {
+	old := s.first.run(t, "awk '/^stampede-key/ { print $2 }' /etc/stampede/key").stdout
+	next := s.first.run(t, "stampede keygen /run/next.key").stdout
+	line := s.first.run(t, "grep ^stampede-key /run/next.key").stdout
+	s.onAll(t, "echo '"+line+"' >>/etc/stampede/key; stampede keys add")
+	halfway()
+	s.first.run(t, "stampede keys use "+next)
+	s.onAll(t, "sed -i /"+old+"/d /etc/stampede/key")
+	s.first.run(t, "stampede keys drop "+old)
+	s.onAll(t, "stampede keys list >/run/keys; if grep -e "+old+" -e warning /run/keys; then exit 1; fi; grep -q "+next+" /run/keys")
 }
 
 // buildLastRelease fills a directory with the Debian packages of the newest release in the changelog.
@@ -99,9 +120,8 @@ func (m machine) sendUntilUpgraded(name int) result {
 		tee /run/sent | stampede send --group news --lines`, name))
 }
 
-// wantQuorumThroughout checks that the recorded configurations show the restart of one host, and that each has a majority.
-// A daemon that is upgraded already must also call each of them quorate.
-func (m machine) wantQuorumThroughout(t *testing.T, isUpgraded bool) {
+// wantQuorumThroughout checks that the recorded configurations show the restart of one host, and that each is quorate.
+func (m machine) wantQuorumThroughout(t *testing.T) {
 	t.Helper()
 	r := m.run(t, "cat /run/configurations")
 	var sizes []int
@@ -114,7 +134,7 @@ func (m machine) wantQuorumThroughout(t *testing.T, isUpgraded bool) {
 		testenv.Must(t, json.Unmarshal([]byte(line), &e))
 		if e.Event == "regular" {
 			sizes = append(sizes, len(e.Configuration.Members))
-			r.want(t, e.Quorate || !isUpgraded, "only quorate configurations")
+			r.want(t, e.Quorate, "only quorate configurations")
 		}
 	}
 	r.want(t, slices.Equal(slices.Compact(sizes), []int{3, 2, 3}), "configurations of three, two and three members")

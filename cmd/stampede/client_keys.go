@@ -23,16 +23,13 @@ func keysVerb() *cobra.Command {
 		Use:   "keys",
 		Short: "Change the key of the cluster while it runs",
 		Long: `Change the key that encrypts what the processors of the cluster send to each
-other. No message is lost, and the configuration stays. The short way needs none
-of these commands: replace the key file on each host, and run stampede reload.
+other. No message is lost, and the configuration stays. A processor accepts the
+keys in its key file, and sends with the one that most hosts have. So append the
+new key to the file on each host, and then remove the old one on each host.
 
-With them, you choose the time of each step. On each host, append the new key to
-the daemon's key file, and let the daemon read it with add. On one host, make all
-daemons use the new key. Then remove the old key from each file. Finally, on one
-host, drop the old key.
-
-For a program that embeds its processor, name its admin socket with --socket. If
-it has none, restart the program in place of add: it reads its key file then.
+That needs none of these commands. With them, you choose the time of a step, and
+check its effect. For a program that embeds its processor, name its admin socket
+with --socket.
 
 The commands name a key by its ID, which stampede keygen prints and which is not
 secret. The daemon's settings say who may do this (admin-users).`,
@@ -53,9 +50,8 @@ func keysListVerb() *cobra.Command {
 		Use:   "list",
 		Short: "List the keys of each daemon of the cluster",
 		Long: `List the IDs of the keys of each processor in the configuration. A processor
-encrypts with its first key, and accepts all of them. A last line warns if the
-key file of this daemon does not fit: after a restart it would not have the
-key in use, or would have one that was dropped.`,
+encrypts with its first key, and accepts all of them. A last line warns if this
+daemon accepts two keys, or if its key file cannot be used or lacks the key in use.`,
 		Example: `  stampede keys list
   stampede keys list --json | jq -e 'has("problem") | not'`,
 		Args: arguments(0, 0),
@@ -95,10 +91,10 @@ func keysAddVerb() *cobra.Command {
 	c := r.verb(&cobra.Command{
 		Use:   "add [FILE]",
 		Short: "Make the daemon accept the keys in a file",
-		Long: `Make the daemon accept the keys in a file, and print the IDs of those that it did
-not have. It goes on to encrypt with the same key as before. At most two keys can
-be valid. Without FILE, the daemon reads the key file of its settings again. The
-daemon itself must be able to read the file; no other user may.`,
+		Long: `Make the daemon accept the keys in a file, and print their IDs, except that of the
+key in use. At most two keys can be valid. Without FILE, the daemon reads its own
+key file at once. A key from another file is valid only until the daemon's own
+changes, or it restarts. The daemon must be able to read the file; no other user may.`,
 		Example: `  stampede keys add
   stampede keys add /etc/stampede/new.key`,
 		Args: arguments(0, 1),
@@ -152,15 +148,15 @@ func keysDropVerb() *cobra.Command {
 	return keyVerb("drop", &cobra.Command{
 		Use:   "drop ID",
 		Short: "Make all daemons of the cluster refuse a key",
-		Long: `Make all daemons of the cluster forget a key, and wait until they have. What is
-encrypted with it is then refused. If some daemon still encrypts with the key,
-nothing changes, and the error names its processor. Nor does it while the key is
-in this daemon's key file, because a restart would make it valid again.
+		Long: `Wait until no daemon of the cluster accepts a key any more. Remove it from each
+key file first. A majority then forgets it by itself, but a minority only with
+this command. If some daemon still encrypts with the key, or has it in its file,
+the command fails, and names that processor.
 
 A daemon that is not in the configuration at the moment can come back only if it
 has the key in use: a warning names those that are expected, or that vote in a
-service. Such a daemon still accepts the dropped key, so repeat this command when
-it is back.`,
+service. Such a daemon accepts the dropped key while its file has it, so repeat
+this command when it is back.`,
 		Example: `  stampede keys drop 0d1e77c3`,
 	})
 }
@@ -195,7 +191,7 @@ func keyVerb(name string, c *cobra.Command) *cobra.Command {
 			changed.Problem = r.lockoutWarning(ctx)
 		}
 		if name == "drop" && changed.Problem != "" {
-			changed.Problem += fmt.Sprintf("; an absent host still accepts key %s: remove it from that host's key file, "+
+			changed.Problem += fmt.Sprintf("; the change is unfinished while an absent host accepts key %s: remove it from that host's key file, "+
 				"and repeat stampede keys drop when the host is back", changed.Key)
 		}
 		if err == nil && r.json {

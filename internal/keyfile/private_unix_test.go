@@ -73,7 +73,7 @@ func TestOwner(t *testing.T) {
 			t.Errorf("%+v: %v", x, err)
 		}
 		ofGroup := x.uid == 0 && x.mode == 0o440 // whoever is in the group can use it
-		if err := Check(path); (err == nil) != (x.want == "" || strings.HasPrefix(x.want, "run it as") || ofGroup) {
+		if err := (Drops{Path: path}).Check(); (err == nil) != (x.want == "" || strings.HasPrefix(x.want, "run it as") || ofGroup) {
 			t.Errorf("%+v: Check returns %v", x, err)
 		}
 	}

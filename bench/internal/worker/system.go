@@ -13,6 +13,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/friend"
+	"stampede/internal/keyfile"
 	"stampede/internal/kernel/rcvbuf"
 	"stampede/internal/protocol/core"
 	"stampede/sock"
@@ -101,21 +102,17 @@ func newProcessor(ctx context.Context, a *Assignment) (*processor, error) {
 	return p, nil
 }
 
-// changeKey makes this host accept the new key. The first host then makes all use it, and
-// forget the old one.
+// changeKey gives this host the new key file. The first host then waits until no member accepts the old key.
 func (p *processor) changeKey(ctx context.Context, a *Assignment) error {
-	added, err := p.AddKeys(ctx, a.NewKey)
-	if err != nil || a.Host != 1 {
+	old, err := keyfile.IDs(a.KeyFile)
+	if err != nil {
 		return err
 	}
-	before, err := p.Keys(ctx)
-	if err == nil {
-		err = p.UseKey(ctx, added[0])
+	friend.Of(p.Processor).ReadKeyFile(ctx, a.NewKey)
+	if a.Host != 1 {
+		return nil
 	}
-	if err == nil {
-		err = p.DropKey(ctx, before[0].Keys[0])
-	}
-	return err
+	return p.DropKey(ctx, old[0])
 }
 
 func (p *processor) sequencer() int { return int(p.Stats().Sequencer) }
@@ -188,7 +185,6 @@ func configOf(a *Assignment) evs.Config {
 		Logger: slog.New(slog.DiscardHandler), // the report has what matters
 		Socket: s.Socket, Protocol: s.Protocol,
 	}
-	friend.Field(&c).NoRestart = true // Each run has a cluster of its own.
 	if len(s.CPUs) > 0 {
 		c.Socket.CPUs = []int{s.CPUs[(a.Host-1)%len(s.CPUs)]}
 	}

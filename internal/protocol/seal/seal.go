@@ -93,6 +93,12 @@ func New(cluster uint64, random io.Reader, keys ...Key) (*Sealer, error) {
 	return s, nil
 }
 
+// Successor returns a new Sealer with the same keys, for another processor of the cluster. s must not be used afterwards.
+func (s *Sealer) Successor() *Sealer {
+	defer clear(s.keys[:])
+	return &Sealer{cluster: s.cluster, Random: s.Random, keys: s.keys, active: s.active}
+}
+
 // Skip leaves out the next n counters of Acks and Nacks. With it, tests and stampede fuzz can
 // speak in the name of another processor.
 func (s *Sealer) Skip(n uint64) { s.skip += n }
