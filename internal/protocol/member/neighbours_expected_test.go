@@ -23,7 +23,8 @@ func TestMemberThatExpectsOthersIsNamed(t *testing.T) {
 		{ids{3, 2, 1}, 3, ""},
 		{ids{3}, 1, "has a list of 1 in expect, this processor a list of 3 in expect"},
 		{ids{2, 3, 4}, 3, "has other ids in expect"},
-		{nil, 3, "has expect = 3, this processor a list of 3"},
+		{nil, 4, "has expect = 4, this processor a list of 3"},
+		{nil, 3, ""},
 		{ids{1, 2, 3}, 3, ""},
 	} {
 		w.nodes[2].SetExpected(w.now, c.ids, c.count)
