@@ -15,8 +15,8 @@ import (
 
 var crashNoticeEnabled atomic.Bool
 
-// EnableCrashNotice makes the processors of this program tell the other members when the process dies, or when
-// Close is called. The others then go on within milliseconds instead of after Config.FailureTimeout, and see the same
+// EnableCrashNotice makes the processors of this program tell the other members when the process dies.
+// The others then go on within milliseconds instead of after Config.FailureTimeout, and see the same
 // events. A host that freezes or loses its network still costs the timeout.
 //
 // Call it at the top of main. For each processor, Start then runs the program again as a child process, with the same

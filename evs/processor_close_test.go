@@ -3,6 +3,7 @@ package evs_test
 import (
 	"errors"
 	"io"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -156,6 +157,59 @@ func TestCloseInServeReportsWhatLeaveHasNotSent(t *testing.T) {
 		})
 		if closed != evs.ErrUnconfirmed {
 			t.Errorf("Close returns %v", closed)
+		}
+	})
+}
+
+// The consumers have sent nothing, and close as soon as they have the last message.
+func TestProcessorsThatFinishTogetherAreConfirmed(t *testing.T) {
+	const messages = 200
+	for _, members := range []int{2, 3, 10} {
+		for _, producer := range []int{0, members - 1} {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				ps := startSimulated(t, c, members, evs.Limits{})
+				hs := handles(t, ps)
+				time.Sleep(time.Second)
+				var all sync.WaitGroup
+				for i, h := range hs {
+					all.Go(func() {
+						for k := 0; i == producer && k < messages; k++ {
+							must(t, h.McastJoined(t.Context(), evs.Agreed, []byte("work")))
+							time.Sleep(time.Millisecond)
+						}
+						collect(t, h, messages)
+						if err := ps[i].Close(); err != nil {
+							t.Errorf("processor %d of %d: %v", i+1, members, err)
+						}
+					})
+				}
+				all.Wait()
+			})
+		}
+	}
+}
+
+func TestOthersGoOnAtOnceAfterCloseAndSeeAFailure(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		ps := startSimulated(t, c, 2, evs.Limits{})
+		closed, watcher := newHandle(t, ps[0], testGroup), openAt(t, ps[1], evs.HandleOptions{GroupChanges: true})
+		must(t, watcher.Join(t.Context(), testGroup))
+		must(t, watcher.McastJoined(t.Context(), evs.Safe, []byte("unread")))
+		collect(t, watcher, 1)
+		began := time.Now()
+		must(t, ps[0].Close())
+		if _, err := closed.Receive(t.Context(), make([]evs.Event, 1)); !errors.Is(err, evs.ErrClosed) {
+			t.Errorf("a handle of the closed processor returns %v", err)
+		}
+		for e, err := range watcher.Events(t.Context()) {
+			must(t, err)
+			if e.Kind != evs.GroupChanged || len(e.GroupChange.Left) == 0 {
+				continue
+			}
+			if took := time.Since(began); e.GroupChange.Reason != evs.ProcessorFailed || took >= ps[1].Config().FailureTimeout/2 {
+				t.Errorf("the reason %v comes after %v", e.GroupChange.Reason, took)
+			}
+			break
 		}
 	})
 }

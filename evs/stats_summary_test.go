@@ -9,6 +9,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/rig"
 )
 
@@ -47,7 +48,7 @@ func TestMembersInTheLog(t *testing.T) {
 		if lost := log.with("WARN configuration"); len(lost) > 0 {
 			t.Errorf("%q, but nobody was lost", lost)
 		}
-		must(t, others[1].Close())
+		friend.Of(others[1]).Abort()
 		log.await(t, "left=[3]")
 		log.await(t, "WARN configuration")
 	})

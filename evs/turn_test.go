@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
@@ -215,7 +216,7 @@ func TestReceiverThatRunsPassesCanBeInterrupted(t *testing.T) {
 	}{
 		"context":   {func(_ *pair, cancel func()) { cancel() }, context.Canceled},
 		"handle":    {func(p *pair, _ func()) { p.receiver.Close() }, evs.ErrClosed},
-		"processor": {func(p *pair, _ func()) { p.ps[0].Close() }, evs.ErrClosed},
+		"processor": {func(p *pair, _ func()) { friend.Of(p.ps[0]).Abort() }, evs.ErrClosed},
 		"network":   {func(p *pair, _ func()) { p.port.Break(broken) }, broken},
 	} {
 		t.Run(name, func(t *testing.T) {
