@@ -84,6 +84,30 @@ func add(t *testing.T, file string, lines ...string) {
 	}
 }
 
+// A reader that takes nothing makes the stop last for more than a second.
+func TestLongStopAsksItsManagerForTime(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	m := newManager(t)
+	cmd, _, socket := aDaemon(t, "")
+	cmd.Env = append(cmd.Env, "NOTIFY_SOCKET="+m.path)
+	w := watch(t, cmd)
+	m.await(t, `^READY=1\n`, "^STATUS=waiting")
+	ctx := testenv.Context(t)
+	h, err := evs.Dial(ctx, socket, evs.HandleOptions{SocketOnly: true})
+	testenv.Must(t, err)
+	defer h.Close()
+	testenv.Must(t, h.Join(ctx, evs.GroupNamed("unread")))
+	for range 3 {
+		testenv.Must(t, h.McastJoined(ctx, evs.Agreed, make([]byte, 1<<20)))
+	}
+	w.signal(t, syscall.SIGTERM)
+	m.await(t, `^EXTEND_TIMEOUT_USEC=15000000$`, "^STOPPING=1")
+	if log, err := w.end(); err != nil {
+		t.Errorf("%v: %s", err, log)
+	}
+}
+
 func TestDaemonTellsItsManager(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
@@ -110,7 +134,7 @@ func TestDaemonTellsItsManager(t *testing.T) {
 	m.await(t, `^READY=1\nSTATUS=serving .*; not reloaded: .*:\d+: daemon.max-clients: 0 is not within`, "^WATCHDOG=1$|^STATUS=serving .*; not reloaded")
 
 	w.signal(t, syscall.SIGTERM)
-	m.await(t, `^STOPPING=1\nSTATUS=leaving the cluster\n$`, "^WATCHDOG=1$")
+	m.await(t, `^STOPPING=1\nSTATUS=leaving the cluster\n$`, "^WATCHDOG=1$|^EXTEND_TIMEOUT_USEC=")
 	if log, err := w.end(); err != nil || !strings.Contains(log, "msg=ready socket="+socket) {
 		t.Errorf("%v: %s", err, log)
 	}

@@ -22,7 +22,7 @@ x-daemon: &daemon
     interval: 2s
     start_period: 2m   # for the other containers and their names
   restart: on-failure
-  stop_grace_period: 15s   # a stop can take 12 s, and the default is 10 s
+  stop_grace_period: 60s   # a stop delivers the last messages, and the default of 10 s can cut that short
 
 x-settings: &settings
   STAMPEDE_EXPECT: "1,2,3"

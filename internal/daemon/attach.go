@@ -64,11 +64,12 @@ func (c *client) attach(r *ipc.Request) error {
 	if !ok {
 		return refuse(ipc.StatusDenied, "uid %d has no such ticket: a ticket is valid once, for %v, and for the user who got it", c.peer.UID, helloTimeout)
 	}
-	c.disconnectOnce.Do(func() { // the connection becomes an event socket, so disconnect must not write a bye to it
+	if from, _ := c.end.advance(stateClosed); !from.hasBye() { // The connection becomes an event socket, so it must get no bye.
 		a := ipc.Answer{Op: ipc.OpAttach, ID: r.ID}
 		c.write(a.AppendTo(nil))
 		c.conn.SetWriteBuffer(smallSendBuffer)
-	})
+		close(c.disconnected)
+	}
 	attached.(chan ipcio.Conn) <- c.conn
 	return errAttached
 }

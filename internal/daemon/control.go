@@ -77,7 +77,7 @@ func (c *Control) Command(ctx context.Context, text string) ([]byte, error) {
 }
 
 // errStopLost is the result of a stop that could not confirm the delivery of all messages.
-var errStopLost = errors.New("the daemon has ended, but the last messages of its programs may be lost: see its log")
+var errStopLost = errors.New("the daemon has ended, but the last messages from or to its programs may be lost: see its log")
 
 // WaitEnd waits until the daemon has ended. It returns an error if the daemon says that its stop may have lost messages.
 func (c *Control) WaitEnd(ctx context.Context) error {

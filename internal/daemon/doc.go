@@ -32,6 +32,7 @@
 //
 //	daemon.go      starts and stops everything; listen_unix.go, keepsocket.go: the socket
 //	stop.go        leaves the cluster without dropping messages in silence
+//	client_end.go  ends a connection; client_state.go: the states on the way
 //	embedded.go    serves the processor of another program at an admin socket
 //	server.go      accepts clients, and disconnects them when it stops
 //	handshake.go   accepts or refuses a client, and opens its parts; attach.go: an event socket without a descriptor
