@@ -15,7 +15,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// A client is a way to send.
+// A client is a way to send and to receive.
 type client struct {
 	name     string
 	build    func(*testing.T) []string // returns the command of its program
@@ -26,7 +26,7 @@ type client struct {
 	corosync bool // whether it needs daemons that stand in for Corosync
 }
 
-var allEndings = []ending{daemonStops, terminated, exits, execs, closes}
+var allEndings = []ending{daemonStops, terminated, exits, execs, closes, disconnected}
 
 var clients = []client{
 	{name: "Go", build: goSender("rings"), endings: allEndings, inFlight: 1},
@@ -37,7 +37,7 @@ var clients = []client{
 	{name: "Python", build: pythonSender("blocking"), endings: allEndings, inFlight: 1},
 	{name: "asyncio", build: pythonSender("asyncio"), endings: allEndings, inFlight: 1},
 	{name: "Node.js", build: nodeSender, endings: allEndings, inFlight: 16},
-	{name: "shell", build: shellSender, endings: []ending{daemonStops, terminated, exits}, inFlight: 1, shell: true},
+	{name: "shell", build: shellSender, endings: []ending{daemonStops, terminated, exits, disconnected}, inFlight: 1, shell: true},
 }
 
 const top = "../../.."
@@ -121,13 +121,19 @@ func (c client) start(t *testing.T, p *pair, tr trial) *program {
 	return spawn(t, p, p.sending, tr)
 }
 
-func spawn(t *testing.T, p *pair, h *rig.Host, tr trial) *program {
-	record := testenv.TempFile(t, "record", make([]byte, 8))
+// programArguments creates a record, and returns the arguments of a [program].
+func programArguments(t *testing.T, tr trial) (record string, args []string) {
+	record = testenv.TempFile(t, "record", make([]byte, 8))
 	pause := "0"
 	if tr.idle {
 		pause = "1"
 	}
-	cmd := command(p, h, string(tr.ending), strconv.Itoa(tr.size), strconv.Itoa(tr.count), pause, record)
+	return record, []string{string(tr.ending), strconv.Itoa(tr.size), strconv.Itoa(tr.count), pause, record}
+}
+
+func spawn(t *testing.T, p *pair, h *rig.Host, tr trial) *program {
+	record, args := programArguments(t, tr)
+	cmd := command(p, h, args...)
 	if p.client.embedded {
 		cmd.Args = append(cmd.Args, p.cluster, p.addresses[0].String(), p.addresses[1].String())
 	}

@@ -32,6 +32,9 @@ const (
 	exits       ending = "exit"    // It exits without closing its handle.
 	execs       ending = "exec"
 	closes      ending = "close"
+
+	// An operator disconnects the program, which sends until that fails. The daemon ends a slow reader in the same way.
+	disconnected ending = "disconnect"
 )
 
 // A trial is one life of a sender.
@@ -128,13 +131,13 @@ func (p *pair) run(t *testing.T, tr trial) outcome {
 		r.awaitSendingHost(t)
 	}
 	s := p.client.start(t, p, tr)
-	if tr.ending == daemonStops || tr.ending == terminated {
+	if end := map[ending]func() error{
+		daemonStops:  func() error { return p.sending.Daemon.Signal(syscall.SIGTERM) },
+		terminated:   func() error { return s.Signal(syscall.SIGTERM) },
+		disconnected: func() error { return p.disconnect(t, s.Pid) },
+	}[tr.ending]; end != nil {
 		rig.Until(t, "the messages arrive", func() bool { return r.received(t) >= tr.count || s.HasEnded() })
-		victim := s.Process
-		if tr.ending == daemonStops {
-			victim = p.sending.Daemon
-		}
-		testenv.Must(t, victim.Signal(syscall.SIGTERM))
+		testenv.Must(t, end())
 	}
 	s.Wait(t)
 
@@ -156,6 +159,6 @@ func (p *pair) run(t *testing.T, tr trial) outcome {
 		succeeded: s.count(t),
 		received:  r.received(t),
 		warned: strings.Contains(log, "may lack the last ones") || strings.Contains(log, "may be lost") ||
-			tr.ending != daemonStops && strings.Contains(s.Log(t), "may be lost"),
+			tr.ending != daemonStops && tr.ending != disconnected && strings.Contains(s.Log(t), "may be lost"),
 	}
 }

@@ -95,6 +95,21 @@ func (p *pair) awaitDeparture(t *testing.T, pid int) {
 	})
 }
 
+// disconnect disconnects the client with a process ID from the sending host's daemon.
+func (p *pair) disconnect(t *testing.T, pid int) error {
+	var list struct{ Clients []struct{ ID, PID int } }
+	text, err := p.sending.Output(rig.Program(t), "clients", "--json")
+	testenv.Must(t, err)
+	testenv.Must(t, json.Unmarshal([]byte(text), &list))
+	for _, c := range list.Clients {
+		if c.PID == pid {
+			_, err := p.sending.Output(rig.Program(t), "disconnect", strconv.Itoa(c.ID))
+			return err
+		}
+	}
+	return fmt.Errorf("no client has pid %d: %s", pid, text)
+}
+
 // A receiver runs on the receiving host during one trial.
 type receiver interface {
 	awaitSendingHost(*testing.T) // waits until both hosts are in one configuration

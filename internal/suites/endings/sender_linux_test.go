@@ -1,9 +1,12 @@
 package endings
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"net/netip"
 	"os"
 	"strconv"
@@ -14,7 +17,8 @@ import (
 )
 
 // With goSenderVerb as its first argument, the test's binary is the sender in Go. Then follow "rings", "socket" or
-// "embedded", the arguments of a [program], and for "embedded" the cluster's name and the addresses of both hosts.
+// "embedded", the arguments of a [program], and for "embedded" the cluster's name and the addresses of both hosts. With
+// "lines", it is a reader of its standard input.
 const goSenderVerb = "sender"
 
 func runGoSender(args []string) (status int) {
@@ -22,6 +26,9 @@ func runGoSender(args []string) (status int) {
 	size, count, pause := must(strconv.Atoi(args[2])), must(strconv.Atoi(args[3])), must(strconv.Atoi(args[4]))
 	file := must(os.OpenFile(args[5], os.O_RDWR, 0))
 	record := must(syscall.Mmap(int(file.Fd()), 0, 8, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED))
+	if end == reads {
+		return runGoReader(kind, size, record, args[5]+".go")
+	}
 	h, closeAll := openGoSender(kind, args[6:])
 
 	closed := make(chan error, 1)
@@ -50,6 +57,50 @@ func runGoSender(args []string) (status int) {
 		}
 	}
 	return 0
+}
+
+// runGoReader is the program for the ending reads.
+func runGoReader(kind string, size int, record []byte, gate string) (status int) {
+	messages := inputLines
+	if kind != "lines" {
+		messages = joinGroup(kind)
+	}
+	for _, err := os.Stat(gate); err != nil; _, err = os.Stat(gate) {
+		time.Sleep(5 * time.Millisecond)
+	}
+	want, n := blanks(size), 0
+	for message := range messages {
+		n++
+		if !bytes.Equal(message, label(want, n)) {
+			fmt.Println("a wrong message:", n)
+			return 1
+		}
+		binary.NativeEndian.PutUint64(record, uint64(n))
+		time.Sleep(time.Millisecond)
+	}
+	return 0
+}
+
+func inputLines(yield func([]byte) bool) {
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan() && yield(lines.Bytes()); {
+	}
+}
+
+// joinGroup joins at once. The result yields the payloads, and prints the error after them.
+func joinGroup(kind string) iter.Seq[[]byte] {
+	h, _ := openGoSender(kind, nil)
+	if err := h.Join(context.Background(), evs.GroupNamed(group)); err != nil {
+		panic(err)
+	}
+	return func(yield func([]byte) bool) {
+		for e, err := range h.Events(context.Background()) {
+			if err != nil {
+				fmt.Println(err)
+			} else if e.Kind == evs.Deliver && !yield(e.Payload) {
+				return
+			}
+		}
+	}
 }
 
 // openGoSender returns a handle whose processor is in a configuration of both hosts.

@@ -1,5 +1,5 @@
 /*
- * The sender for libevs or, with -DCPG, for libcpg. The type program in clients_linux_test.go describes its arguments.
+ * The sender and reader for libevs or, with -DCPG, for libcpg. The type program in clients_linux_test.go describes its arguments.
  * With libcpg and the ending "receive" it is the receiver, which counts messages until the sender has left.
  */
 #include <fcntl.h>
@@ -13,6 +13,7 @@
 
 static volatile uint64_t *record;
 static struct iovec message;
+static int reading;
 
 /* label makes message the one after those that are recorded. */
 static void label(void)
@@ -29,6 +30,16 @@ static void check(int holds, const char *what)
 	}
 }
 
+/* count_message checks and records a message that has arrived. */
+static void count_message(const void *data, size_t length)
+{
+	label();
+	check(length == message.iov_len && memcmp(data, message.iov_base, length) == 0, "a wrong message");
+	*record += 1;
+	if (reading)
+		usleep(1000);
+}
+
 #ifdef CPG
 #include <corosync/cpg.h>
 
@@ -39,11 +50,8 @@ static size_t members;
 static void delivered(cpg_handle_t h, const struct cpg_name *group, uint32_t node, uint32_t pid, void *data, size_t length)
 {
 	(void)h, (void)group, (void)node, (void)pid;
-	if (receiving) {
-		label();
-		check(length == message.iov_len && memcmp(data, message.iov_base, length) == 0, "a wrong message");
-		*record += 1;
-	}
+	if (receiving || reading)
+		count_message(data, length);
 }
 
 static void changed(cpg_handle_t h, const struct cpg_name *group, const struct cpg_address *present, size_t present_cnt,
@@ -65,7 +73,7 @@ static void open_handle(const char *ending)
 	while ((error = cpg_join(handle, &(struct cpg_name){7, "endings"})) == CS_ERR_TRY_AGAIN)
 		usleep(1000);
 	check(error == CS_OK, "cpg_join has failed");
-	while (receiving || members < 2)
+	while (receiving || (!reading && members < 2))
 		check(cpg_dispatch(handle, CS_DISPATCH_ONE) == CS_OK, "cpg_dispatch has failed");
 }
 
@@ -77,15 +85,31 @@ static cs_error_t send_message(void)
 }
 
 static cs_error_t close_handle(void) { return cpg_finalize(handle); }
+static void read_to_end(void) { printf("error %d\n", cpg_dispatch(handle, CS_DISPATCH_BLOCKING)); }
 #else
-#include <corosync/evs.h>
+#include <stampede/evs_x.h>
 
 static evs_handle_t handle;
+
+static void delivered(evs_handle_t h, unsigned node, const void *data, size_t length)
+{
+	(void)h, (void)node;
+	count_message(data, length);
+}
 
 static void open_handle(const char *ending)
 {
 	(void)ending;
-	check(evs_initialize(&handle, &(evs_callbacks_t){NULL, NULL}) == CS_OK, "evs_initialize has failed");
+	check(evs_initialize(&handle, &(evs_callbacks_t){delivered, NULL}) == CS_OK, "evs_initialize has failed");
+	check(!reading || evs_join(handle, &(struct evs_group){"endings"}, 1) == CS_OK, "evs_join has failed");
+}
+
+static void read_to_end(void)
+{
+	char reason[256] = "";
+	evs_dispatch(handle, CS_DISPATCH_BLOCKING);
+	evs_x_last_error(handle, reason, sizeof reason);
+	puts(reason);
 }
 
 static cs_error_t send_message(void) { return evs_mcast_groups(handle, EVS_TYPE_AGREED, &(struct evs_group){"endings"}, 1, &message, 1); }
@@ -102,9 +126,18 @@ int main(int argc, char **argv)
 	message.iov_len = strtoul(argv[2], NULL, 10);
 	message.iov_base = memset(malloc(message.iov_len), ' ', message.iov_len);
 	record = mmap(NULL, sizeof *record, PROT_READ | PROT_WRITE, MAP_SHARED, open(argv[5], O_RDWR), 0);
+	reading = strcmp(ending, "read") == 0;
 	open_handle(ending);
+	if (reading) {
+		char gate[4096];
+		snprintf(gate, sizeof gate, "%s.go", argv[5]);
+		while (access(gate, F_OK) != 0)
+			usleep(5000);
+		read_to_end();
+		return 0;
+	}
 
-	int ends_itself = strcmp(ending, "stop") != 0 && strcmp(ending, "sigterm") != 0;
+	int ends_itself = strcmp(ending, "stop") != 0 && strcmp(ending, "sigterm") != 0 && strcmp(ending, "disconnect") != 0;
 	while (!ends_itself || *record < count) {
 		label();
 		cs_error_t error = send_message();

@@ -1,4 +1,4 @@
-// The sender for Node.js. The type program in clients_linux_test.go describes its arguments. In a flood, it does not
+// The program for Node.js. The type program in clients_linux_test.go describes its arguments. In a flood, it does not
 // wait for one send before it begins the next.
 'use strict';
 const fs = require('node:fs');
@@ -17,7 +17,19 @@ async function send(client) {
   }
 }
 
+async function read(client) {
+  await client.join('endings');
+  while (!fs.existsSync(`${process.argv[6]}.go`)) await sleep(5);
+  for (let n = 1; ; n++) {
+    const { data } = await client.receive();
+    if (data.toString() !== String(n).padEnd(size)) process.exit(1);
+    fs.writeSync(record, BigUint64Array.of(BigInt(n)), 0, 8, 0);
+    await sleep(pause);
+  }
+}
+
 connect().then(async (client) => {
+  if (ending === 'read') return read(client).catch((error) => console.log(error.message));
   const results = await Promise.allSettled(Array.from({ length: pause ? 1 : 16 }, () => send(client)));
   console.log(results[0].reason?.message ?? 'done');
   if (ending === 'exit') process.exit(0);

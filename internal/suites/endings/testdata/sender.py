@@ -1,4 +1,4 @@
-"""The sender for Python. After "blocking" or "asyncio", it has the arguments of a program in clients_linux_test.go."""
+"""The program for Python. After "blocking" or "asyncio", it has the arguments that clients_linux_test.go describes."""
 
 import asyncio
 import itertools
@@ -32,8 +32,27 @@ def messages() -> Iterator[bytes]:
             time.sleep(pause / 1000)
 
 
+def await_gate() -> None:
+    while not Path(sys.argv[6] + ".go").exists():
+        time.sleep(0.005)
+
+
+def check(event: object) -> None:
+    """Checks and records an event that a reader has received."""
+    if isinstance(event, stampede.Message):
+        if event.data != (b"%d" % (record[0] + 1)).ljust(size):
+            sys.exit("a wrong message")
+        record[0] += 1
+        time.sleep(pause / 1000)
+
+
 async def main() -> None:
     async with stampede.aio.Connection(timeout=None) as connection:
+        if ending == "read":
+            await connection.join("endings")
+            await_gate()
+            while True:
+                check(await connection.receive())
         for message in messages():
             await connection.send("endings", message)
 
@@ -43,6 +62,11 @@ try:
         asyncio.run(main())
     else:
         with stampede.Connection(timeout=None) as connection:
+            if ending == "read":
+                connection.join("endings")
+                await_gate()
+                while True:
+                    check(connection.receive())
             for message in messages():
                 connection.send("endings", message)
 except stampede.Error as error:
