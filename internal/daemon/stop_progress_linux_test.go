@@ -161,6 +161,8 @@ func TestDismissedProgramKeepsItsSends(t *testing.T) {
 			h := r.dial(evs.HandleOptions{})
 			r.congest(3 * time.Second)
 			r.sendLast(h)
+			go h.McastConfirmed(testContext(t), evs.Agreed, []evs.Group{group}) // It fails, and must not arrive.
+			synctest.Wait()
 			dismiss(r.s.clientList()[0])
 			synctest.Wait()
 			if err := h.McastJoined(testContext(t), evs.Agreed); !errors.Is(err, want) {

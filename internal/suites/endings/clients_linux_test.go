@@ -21,6 +21,7 @@ type client struct {
 	build    func(*testing.T) []string // returns the command of its program
 	endings  []ending
 	inFlight int  // how many sends the program has begun at most, and not recorded
+	confirms bool // whether each send waits for the daemon's answer
 	shell    bool // whether the program is stampede send, which reads its messages and prints its count
 	embedded bool // whether the program is the sending host's processor
 	corosync bool // whether it needs daemons that stand in for Corosync
@@ -36,7 +37,7 @@ var clients = []client{
 	{name: "libcpg", build: buildWithLibcpg, endings: allEndings, inFlight: 1, corosync: true},
 	{name: "Python", build: pythonSender("blocking"), endings: allEndings, inFlight: 1},
 	{name: "asyncio", build: pythonSender("asyncio"), endings: allEndings, inFlight: 1},
-	{name: "Node.js", build: nodeSender, endings: allEndings, inFlight: 16},
+	{name: "Node.js", build: nodeSender, endings: allEndings, inFlight: 16, confirms: true},
 	{name: "shell", build: shellSender, endings: []ending{daemonStops, terminated, exits, disconnected}, inFlight: 1, shell: true},
 }
 
