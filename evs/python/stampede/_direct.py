@@ -40,6 +40,8 @@ from ._stream import Stream, is_from_signal_handler
 # The seconds after which a poll of the request socket is repeated. The kernel does not wake a writer when a stopping
 # daemon seals a full socket, and a caller that looks for the bye may read the answer for which another one polls.
 _RECHECK = 0.1
+# Nobody reads the answers to requests that have timed out. If they filled the socket, the daemon would stop reading.
+_MAX_UNANSWERED = 128
 _Call = Union[Outgoing, Operation[None]]
 
 
@@ -61,9 +63,11 @@ class DirectDriver:
         self._lock: Any = threading.RLock()  # The stubs lack _is_owned, which tells that a signal handler is calling.
         self._queues: list[OrderedDict[int, _Waiter]] = [OrderedDict() for _ in range(3)]  # The keys identify threads.
         self._writers, self._askers, self._receivers = self._queues
+        self._closers: set[Operation[None]] = set()  # the calls of close that are under way
         self._aborted: list[Stream] = []  # the streams of the ended connection, whose descriptors are still open
         self._closed = False
         groups.caller = threading.current_thread
+        groups.max_unanswered = _MAX_UNANSWERED
         try:
             self.run(groups.connect(), timeout)
         except BaseException:
@@ -93,6 +97,20 @@ class DirectDriver:
                 self._drive(message, groups.send(message), timeout)
         except BaseException:
             self._leave(message)
+            raise
+
+    def await_event(self, timeout: float | None) -> None:
+        """Like run. If an event has been read, it takes a fraction of the time."""
+        self._check_caller()
+        operation = self._groups.await_event()
+        try:
+            self._lock.acquire()
+            if self._groups.decode():
+                self._lock.release()
+            else:
+                self._drive(operation, operation, timeout)
+        except BaseException:
+            self._leave(operation)
             raise
 
     def _check_caller(self) -> None:
@@ -133,7 +151,7 @@ class DirectDriver:
         me = threading.get_ident()
         queue = self._receivers if subject == EVENT else self._writers if subject in (ROOM, WRITTEN) else self._askers
         if me not in queue:
-            if queue is self._askers:  # It may have waited for room for its request.
+            if queue is not self._receivers:  # A request waits in both other queues.
                 self._dequeue(call)
         elif queue[me].call is not call:
             raise RuntimeError(REENTERED)
@@ -188,9 +206,8 @@ class DirectDriver:
     def _close_descriptors(self) -> None:
         """Ends the work of close, unless a caller may still be polling."""
         self._groups.discard_events()  # A call that close has interrupted may have decoded some.
-        if not any(self._queues):
-            for stream in self._aborted:
-                stream.close()
+        while self._aborted and not self._closers and not any(self._queues):
+            self._aborted.pop().close()
 
     def _wait(self, stream: Stream, event: int, seconds: float) -> None:
         """Polls without the lock."""
@@ -253,18 +270,23 @@ class DirectDriver:
         _exit.discard(self)
         if groups.inherited():
             self._closed = True
-            groups.close_copies()
+            groups.disown()
         if self._closed:
             return
         interrupts = self._lock._is_owned()
+        operation = groups.finish()
         try:
-            self._finish(groups.finish(), deadline_after(timeout))
+            self._closers.add(operation)
+            self._finish(operation, deadline_after(timeout))
         finally:
             with self._lock:
                 self._abort(ClosedError("this object is closed"))
                 self._closed = True
+                self._closers.discard(operation)
                 if not interrupts:
                     self._close_descriptors()
+            if not interrupts:
+                self._leave(operation)  # Some versions of Python can be interrupted between a with and its lock.
 
     def _finish(self, operation: Operation[None], deadline: float) -> None:
         expired = False
@@ -284,6 +306,7 @@ class DirectDriver:
     def drop(self, name: str) -> None:
         """Closes without waiting, because the daemon sends what it has got. It logs a loss that is already known."""
         if self._closed:
+            self._close_descriptors()  # A signal handler may have closed during the last call.
             return
         try:
             self.close(0)
@@ -296,7 +319,6 @@ class DirectDriver:
 
 
 def _poll(stream: Stream, event: int, seconds: float) -> None:
-    if (descriptor := stream.socket.fileno()) >= 0:  # Another thread may have closed the connection.
-        poller = select.poll()
-        poller.register(descriptor, event)
-        poller.poll(seconds * 1000)
+    poller = select.poll()
+    poller.register(stream.socket, event)
+    poller.poll(seconds * 1000)

@@ -42,8 +42,8 @@ def interrupt() -> None:
     raise KeyboardInterrupt
 
 
-def interruptions(handler: Callable[[], object] = interrupt) -> Iterator[Callable[..., None]]:
-    """Yields functions that make a call, and run a signal handler one instruction of the package later each time."""
+def interruptions(handler: Callable[[], object] = interrupt, step: int = 1) -> Iterator[Callable[..., None]]:
+    """Yields functions that make a call, and run a signal handler step instructions of the package later each time."""
     if sys.version_info < (3, 11):
         raise unittest.SkipTest("exceptions from a trace function can crash this interpreter")
     turn, left = 0, -1
@@ -70,7 +70,7 @@ def interruptions(handler: Callable[[], object] = interrupt) -> Iterator[Callabl
 
     sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
     while left < 0:
-        turn = left = turn + 1
+        turn = left = turn + step
         yield attempt
     assert turn > 50
 
@@ -150,9 +150,13 @@ class Case(unittest.TestCase):
         self.addCleanup(directory.cleanup)
         Path(directory.name, "stampede").mkdir(mode=0o700)
         self.path = Path(directory.name, "stampede", "stampede.sock")
+        self.restart_daemon()
+
+    def restart_daemon(self) -> None:
+        self.path.unlink(missing_ok=True)
         flags = ["--config", os.devnull, "--id", "1", "--expect", "1", "--bind", "127.0.0.1:0"]
         flags += "--daemon-log-level", "error", "--detect", "1m"
-        flags += "--cluster", directory.name, "--daemon-socket", str(self.path)
+        flags += "--cluster", str(self.path.parents[1]), "--daemon-socket", str(self.path)
         self.daemon = self.start("daemon", *flags)
         while True:
             try:
@@ -165,19 +169,19 @@ class Case(unittest.TestCase):
         self.daemon.send_signal(signal.SIGSTOP)
         os.waitpid(self.daemon.pid, os.WUNTRACED)
 
-    def python(self, code: str, **variables: str) -> str:
-        """Runs a program, and returns what it prints."""
+    def python(self, code: str, *, python: str = sys.executable, before: str = "", **variables: str) -> str:
+        """Runs a program, and returns what it prints. The line before precedes the import of the package."""
         command = [
-            sys.executable,
+            python,
             "-W",
             "error::ResourceWarning",
             "-W",
             "ignore::DeprecationWarning",
             "-c",
-            PRELUDE + code,
+            before + PRELUDE + code,
         ]
         done = subprocess.run(command, env={**os.environ, **variables}, capture_output=True, text=True, check=False)
-        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.assertEqual((done.returncode, done.stderr), (0, ""), done.stderr)
         return done.stdout
 
     def examples(self, heading: str) -> list[tuple[str, str]]:

@@ -31,6 +31,16 @@ class Dropping(unittest.TestCase):
             driver._thread.join()
         self.assertIn("timed out: commands are unanswered", logged.output[0])
 
+    def test_a_finalizer_that_closes_on_the_drivers_thread_does_not_wait_for_itself(self):
+        with patch.object(_drivers, "CLOSE_TIMEOUT", 0.01), self.assertLogs("stampede") as logged:
+            driver = _drivers.ThreadDriver(protocol := Unanswered(), None)
+            finalizers = [driver.close]
+            protocol._exchange = lambda: finalizers and finalizers.pop()(None)
+            with driver._lock:
+                driver._wake()
+            driver._thread.join()
+        self.assertIn("timed out: commands are unanswered", logged.output[0])
+
 
 class Draining(unittest.TestCase):
     """A cancelled task closes an object whose outgoing bytes, such as commands, do not fit into the socket."""

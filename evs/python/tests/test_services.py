@@ -183,6 +183,12 @@ class Blocking(WithService):
         self.assertEqual(allowed.result(), b"1 a")
         self.assertRaises(stampede.DeniedError, client.submit, b"b")
 
+    def test_close_reports_commands_of_whose_failure_no_caller_knows(self):
+        client = self.open("Client", self.service)
+        client.submit(b"forbidden")
+        self.assertRaises(stampede.DeniedError, client.call, b"a")
+        self.assertRaises(stampede.DeniedError, client.close, LONG)
+
     def test_a_late_follower_queries_and_follows(self):
         client, reader = self.open("Client", self.service), self.open("Reader", self.service)
         client.call(b"a")
