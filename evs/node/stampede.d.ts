@@ -49,7 +49,8 @@ export interface Connection extends AsyncIterable<Event> {
   leave(groups: Groups, options?: Abortable): Promise<void>;
   /**
    * Sends a copy of data, and resolves when the daemon has accepted it. That takes longer while the cluster is
-   * congested. An abort withdraws the message only if none of it has left the process.
+   * congested. If the signal or the connection's end interrupts that wait, a message that has begun to leave the
+   * process may still be delivered.
    */
   send(groups: Groups, data: string | ArrayBufferView | ArrayBuffer, options?: SendOptions): Promise<void>;
   /** Resolves when all earlier messages have their place in the order. */
