@@ -92,6 +92,20 @@ test('a stopping daemon fails sends before its bye, and delivers exactly the suc
   await assert.rejects(c.receive(), temporary('UNAVAILABLE'));
 });
 
+test('a server that awaits its replies gets its whole backlog at a stop', async (t) => {
+  const daemon = await startDaemon(t), server = await daemon.connect(), client = await daemon.connect();
+  await client.leave('g');
+  await Promise.all(Array.from({ length: 400 }, (_, i) => client.send('g', String(i).padEnd(10_000))));
+  await client.flush();
+  daemon.process.kill('SIGTERM');
+  await eventually(() => client.send('h', 'x').then(() => false, () => true));
+  for (let i = 0; i < 400; i++) {
+    assert.equal(Number(await text(server)), i);
+    await assert.rejects(server.send('replies', 'x'), temporary('UNAVAILABLE'));
+  }
+  await assert.rejects(server.receive(), temporary('UNAVAILABLE'));
+});
+
 test('a disconnect is final, also for a send that notices it first', async (t) => {
   const daemon = await startDaemon(t), c = await daemon.connect();
   const [{ id }] = await daemon.clients();
