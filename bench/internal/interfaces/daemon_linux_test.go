@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -17,9 +18,11 @@ import (
 
 func BenchmarkDaemon(b *testing.B) {
 	c := rig.Start(b, rig.Options{Lab: newLab(b)})
+	node, err := exec.LookPath("node") // A host's own PATH would find the system's Node.js, which may be too old.
+	testenv.Must(b, err)
 	measure(b, "python", messageLoads, python(c.Hosts[1], "blocking"))
 	measure(b, "asyncio", messageLoads, python(c.Hosts[1], "asyncio"))
-	measure(b, "node", messageLoads, script(c.Hosts[1], "node", "testdata/bursts.js"))
+	measure(b, "node", messageLoads, script(c.Hosts[1], node, "testdata/bursts.js"))
 	measure(b, "recv-text", messageLoads, pipeline(c, "--json=false"))
 	measure(b, "recv-raw", messageLoads, pipeline(c, "--raw"))
 	measure(b, "recv-json", messageLoads, pipeline(c, "--json"))
