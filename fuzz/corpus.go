@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
+	"stampede/internal/text/outfile"
 	"stampede/wire/layout"
 )
 
@@ -106,11 +106,8 @@ func features(root *layout.Node) (all []string) {
 
 // WriteSeed writes the datagram b to a file in dir, which "go test -fuzz" reads if dir is the
 // directory testdata/fuzz/TARGET of a package, and the target takes a []byte. The name depends only on b.
+// Only this user can read the file, because b may have been decrypted.
 func WriteSeed(dir string, b []byte) error {
-	name := "datagram"
-	if root, err := layout.Read(b); err == nil {
-		name = root.Find("header.kind").Label
-	}
 	text := []byte("go test fuzz v1\n[]byte(\"")
 	for _, c := range b { // simpler than %q, so that other languages can read it
 		if c < ' ' || c > '~' || c == '"' || c == '\\' {
@@ -120,5 +117,19 @@ func WriteSeed(dir string, b []byte) error {
 		}
 	}
 	text = append(text, "\")\n"...)
-	return os.WriteFile(filepath.Join(dir, fmt.Sprintf("%s-%x", name, sha256.Sum256(b))[:len(name)+9]), text, 0o644)
+	return outfile.WritePrivate(filepath.Join(dir, seedName(b)), text)
+}
+
+// WriteRawSeed is WriteSeed for libFuzzer and AFL++, whose files have nothing but the datagram.
+func WriteRawSeed(dir string, b []byte) error {
+	return outfile.WritePrivate(filepath.Join(dir, seedName(b)+".bin"), b)
+}
+
+func seedName(b []byte) string {
+	kind := "datagram"
+	if root, err := layout.Read(b); err == nil {
+		kind = root.Find("header.kind").Label
+	}
+	sum := sha256.Sum256(b)
+	return fmt.Sprintf("%s-%x", kind, sum[:4])
 }

@@ -113,10 +113,7 @@ func (p *probe) close() {
 // what arrives. It returns their charge, or 0 if the kernel does not report it.
 // If count is greater than 1, an error means that trains do not work.
 func (p *probe) exchange(datagramBytes, count int) (charge int, err error) {
-	payload := make([]byte, datagramBytes*count)
-	for i := range payload { // a pattern in which no two datagrams are equal
-		payload[i] = byte(i ^ i>>8 ^ i>>13)
-	}
+	payload := batch.SelfTestPattern(datagramBytes * count)
 	var b batch.SendBatch
 	for i := range count {
 		b.Add(p.to, &batch.Datagram{Bytes: payload[i*datagramBytes : (i+1)*datagramBytes]})

@@ -22,6 +22,12 @@ type Salt struct {
 	Bytes  [SaltBytes]byte
 }
 
+// ConfigSalts has the salts of the members of a configuration.
+type ConfigSalts struct {
+	ID    ConfigID
+	Salts []Salt
+}
+
 // MarkSealed makes the header b that of a sealed datagram. length is the size of the whole
 // datagram with its seal.
 func MarkSealed(b []byte, length int, key uint32) {

@@ -22,9 +22,9 @@ func TestDump(t *testing.T) {
 		stdout []string
 		stderr []string
 	}{
-		{nil, 43, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2", " debts [0 255 31]\n"},
+		{nil, 44, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2", " debts [0 255 31]\n"},
 			[]string{"7 datagrams are encrypted: --key decrypts them\n", "left out: 1 UDP datagrams of other protocols\n"}},
-		{[]string{"--key", key}, 43, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
+		{[]string{"--key", key}, 44, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
 		{[]string{"--fields"}, 0, []string{" 24      shares\n", "  debts\n", "   least_released       45 "}, nil},
 	} {
 		o := run(t, append([]string{"dump", sampleCapture}, c.arg...)...)
@@ -71,11 +71,26 @@ func TestDumpWritesACorpus(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	o := run(t, "dump", "--corpus", dir, sampleCapture)
 	seeds, _ := filepath.Glob(filepath.Join(dir, "*"))
-	if o.status != 0 || o.stdout != "" || len(seeds) < 15 || len(seeds) > 30 || !strings.Contains(o.stderr, " seeds of 43 datagrams are in ") {
+	if o.status != 0 || o.stdout != "" || len(seeds) < 15 || len(seeds) > 30 || !strings.Contains(o.stderr, " seeds of 44 datagrams are in ") {
 		t.Fatalf("%d seeds, %+v", len(seeds), o)
+	}
+	if info, err := os.Stat(seeds[0]); err != nil || info.Mode() != 0o600 {
+		t.Errorf("%s: %v, %v", seeds[0], info, err)
 	}
 	if o := run(t, append([]string{"dump"}, seeds...)...); o.status != 0 || strings.Count(o.stdout, "\n") != len(seeds) || o.stderr != "" {
 		t.Errorf("%+v", o)
+	}
+}
+
+// Wireshark finds the same datagrams in the file of --write as dump does in the input.
+func TestWiresharkReadsAWrittenCapture(t *testing.T) {
+	testenv.NotShort(t)
+	o := run(t, "dump", "--write", "-", sampleCapture)
+	tshark := testenv.Tshark(t, "../../wire/wireshark/stampede.lua", []byte(o.stdout), "-Y", "stampede.header.sender && !stampede.invalid")
+	shown, err := tshark.Output()
+	want := strings.Count(run(t, "dump", sampleCapture).stdout, "\n")
+	if got := strings.Count(string(shown), "\n"); err != nil || o.status != 0 || got != want {
+		t.Errorf("%d of %d datagrams: %v\n%s%s", got, want, err, shown, o.stderr)
 	}
 }
 
@@ -100,7 +115,10 @@ func TestDumpOfDamagedInput(t *testing.T) {
 		{[]string{"--live", "lo", text}, 2, "", "name either files or --live"},
 		{[]string{"--live", "none"}, 1, "", "interface none: "},
 		{[]string{"--key", text, text}, 1, "", "--key: "},
-		{[]string{"--json", "--fields", text}, 2, "", "choose one of --fields, --json and --corpus"},
+		{[]string{"--json", "--fields", text}, 2, "", "choose one of --fields, --json, --corpus and --write"},
+		{[]string{"--write", text, text}, 2, "", "is also the input"},
+		{[]string{"--raw", text}, 2, "", "--raw without --corpus"},
+		{[]string{"--socket", dir, text}, 2, "", "--socket without --key"},
 	} {
 		o := run(t, append([]string{"dump"}, c.arg...)...)
 		if o.status != c.status || !strings.Contains(o.stdout, c.stdout) || !strings.Contains(o.stderr, c.stderr) || strings.Count(o.stderr, "stampede: ") != 1 {

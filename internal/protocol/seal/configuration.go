@@ -44,6 +44,9 @@ func (s *Sealer) configuration(tag uint64) *configuration {
 		c.senders[i].context = keyContext(s.cluster, id, &salts[i])
 	}
 	s.configurations = append(s.configurations, c)
+	if s.LogSalts != nil {
+		s.LogSalts(id, salts)
+	}
 	return c
 }
 

@@ -51,6 +51,9 @@ type Sealer struct {
 	// depend on salts. So if ConfigIDs and numbers repeat, the keys are still new.
 	Salts func(config uint64) (wire.ConfigID, []wire.Salt)
 
+	// LogSalts is called when the keys of a configuration come into use. It must not keep salts. It may be nil.
+	LogSalts func(id wire.ConfigID, salts []wire.Salt)
+
 	// Received returns the number up to which this processor has all Stream datagrams of a
 	// member of such a configuration. nil = always 0.
 	Received func(config uint64, id wire.ProcessorID) uint64

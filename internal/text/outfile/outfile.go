@@ -103,7 +103,12 @@ type File struct {
 
 // Create retires earlier results and opens a file for new ones. Calling it before the work begins
 // reveals a wrong path at once.
-func Create(path string) (*File, error) {
+func Create(path string) (*File, error) { return create(path, 0o666) }
+
+// CreatePrivate is Create for results that only this user may read.
+func CreatePrivate(path string) (*File, error) { return create(path, 0o600) }
+
+func create(path string, permissions fs.FileMode) (*File, error) {
 	if path == "" {
 		return nil, errors.New("the path for the results is empty: name a file")
 	}
@@ -113,9 +118,11 @@ func Create(path string) (*File, error) {
 	path, replaceable := resolve(path)
 	at, mode := path, os.O_APPEND
 	if replaceable {
-		at, mode = path+".new", os.O_CREATE|os.O_TRUNC
+		// What an interrupted run has left may have other permissions. If it cannot be removed, opening fails.
+		at, mode = path+".new", os.O_CREATE|os.O_EXCL
+		os.Remove(at)
 	}
-	file, err := os.OpenFile(at, os.O_WRONLY|mode, 0o666)
+	file, err := os.OpenFile(at, os.O_WRONLY|mode, permissions)
 	if err != nil {
 		return nil, err
 	}
@@ -156,8 +163,13 @@ func (f *File) Abandon() {
 }
 
 // WriteFile replaces a file by whole results.
-func WriteFile(path string, content []byte) error {
-	f, err := Create(path)
+func WriteFile(path string, content []byte) error { return writeFile(path, content, Create) }
+
+// WritePrivate is WriteFile for results that only this user may read.
+func WritePrivate(path string, content []byte) error { return writeFile(path, content, CreatePrivate) }
+
+func writeFile(path string, content []byte, create func(string) (*File, error)) error {
+	f, err := create(path)
 	if err != nil {
 		return err
 	}
