@@ -48,7 +48,7 @@ func (l *loop) abandonClosed() {
 		for _, b := range h.pins.buffers {
 			l.mem.Pool.Abandon(b)
 		}
-		l.out.changeChunks(func() {
+		l.out.ChangeChunks(func() {
 			for _, chunk := range h.pins.chunks {
 				chunk.Abandon()
 			}

@@ -64,7 +64,7 @@ func TestAcksCarryTheTimeOfTheLastReceive(t *testing.T) {
 	}
 }
 
-// A flood in portions may never use up its credit, and a host that drains for long may seem silent. In both cases the flood
+// A flood in limited steps may never use up its credit, and a host that drains for long may seem silent. In both cases the flood
 // would go on without the slow host.
 func TestFloodWaitsForASlowHost(t *testing.T) {
 	for _, receiveTime := range []time.Duration{12 * microsecond, 30 * microsecond} {
@@ -104,7 +104,7 @@ func TestCostlyServeKeepsItsBatches(t *testing.T) {
 	}
 }
 
-// In portions, the last datagram of a message would wait for more messages, because a member lags.
+// In limited steps, the last datagram of a message would wait for more messages, because a member lags.
 func TestLongMessageLeavesInOneStep(t *testing.T) {
 	sender, far := slowSender(150_000), slowSender(0)
 	sender.interval = 20 * time.Millisecond
@@ -116,7 +116,7 @@ func TestLongMessageLeavesInOneStep(t *testing.T) {
 }
 
 // Each burst overflows the send queue, but fits the window. So nobody waits for the distant member.
-func TestBurstsInPortionsBlameNoDistantMember(t *testing.T) {
+func TestBurstsInLimitedStepsBlameNoDistantMember(t *testing.T) {
 	sender, far := slowSender(1350), slowSender(0)
 	sender.burst = 400
 	sender.interval = 100 * time.Millisecond

@@ -6,7 +6,7 @@ import (
 )
 
 // yieldSoleThread lets the other goroutines run if they have no other thread. The loop does not sleep between the
-// portions of a flood, so readers would wait until the runtime preempts it.
+// limited steps of a flood, so readers would wait until the runtime preempts it.
 func (l *loop) yieldSoleThread() {
 	if runtime.GOMAXPROCS(0) > 1 {
 		return

@@ -38,7 +38,7 @@ func (n *yieldCounter) Wait(d time.Duration) error {
 	return n.costlyNetwork.Wait(d)
 }
 
-func TestOtherGoroutinesRunBetweenPortionsOnOneThread(t *testing.T) {
+func TestOtherGoroutinesRunBetweenLimitedStepsOnOneThread(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var n yieldCounter
 	runCostly(t, 50*time.Millisecond, func(c *evs.Config) {

@@ -23,7 +23,7 @@ func (w *world) drain(n *node, now int64) (took int64) {
 	for {
 		count := w.receive(n, now)
 		took += int64(count) * n.receiveTime()
-		if w.failure != nil || !core.ReceivesAgain(singles[:count], n.queue.HasNews, func() int64 { return took }) {
+		if w.failure != nil || !core.ReceivesAgain(singles[:count], n.queue.HasLightMessage, func() int64 { return took }) {
 			return took
 		}
 		w.coverage.Drains++

@@ -13,13 +13,13 @@ const drainTime = 500_000
 //
 // It should if that receive was full of single datagrams. The step would acknowledge only a small part of what waits, and
 // the sender's next step would add more. A receive with trains has enough datagrams. The drain ends after drainTime, or as
-// soon as the send queue has news, because a light sender would wait for it with each message.
+// soon as a light message is waiting in the send queue, because its sender would wait for it with each message.
 //
-// hasNews is Queue.HasNews, and elapsed returns the ns since the pass began. They are called only after a full receive,
+// hasLightMessage is Queue.HasLightMessage, and elapsed returns the ns since the pass began. They are called only after a full receive,
 // so they may take a lock or read a clock.
-func ReceivesAgain(arrivals []batch.Received, hasNews func() bool, elapsed func() int64) bool {
+func ReceivesAgain(arrivals []batch.Received, hasLightMessage func() bool, elapsed func() int64) bool {
 	isFull := len(arrivals) == ArrivalsPerPass && !slices.ContainsFunc(arrivals, isTrain)
-	return isFull && !hasNews() && elapsed() < drainTime
+	return isFull && !hasLightMessage() && elapsed() < drainTime
 }
 
 func isTrain(a batch.Received) bool { return a.SegmentBytes != 0 }

@@ -15,7 +15,7 @@ type Queue struct {
 	announcements
 	empty   bool
 	held    bool
-	news    bool // whether a message has found the queue empty since the last Take
+	light   bool // whether a message has found the queue empty since the last Take
 	flooded bool // whether a sender has found the queue full since it was last empty
 
 	// Limit is used only by Take. So the goroutine that calls Take needs no lock for it.
@@ -29,18 +29,18 @@ func NewQueue(c batch.PackerConfig, a *batch.Arena) (*Queue, error) {
 }
 
 // NoteFull must be called when a sender is refused, or must wait, because the queue is full. Until the queue is empty, it
-// then holds a flood. A burst that fits the queue is none, and leaves in one step, because it would arrive later in portions.
+// then holds a flood. A burst that fits the queue is none, and leaves in one step, because it would arrive later in several.
 func (q *Queue) NoteFull() { q.flooded = true }
 
 // Take implements member.Source. Of a flood, it returns only what Limit allows.
 func (q *Queue) Take(dst []batch.Datagram) (n, backlog int) {
-	portion := len(dst)
+	allowed := len(dst)
 	if q.flooded {
-		portion = q.Limit.portion(portion)
+		allowed = q.Limit.allowed(allowed)
 	}
-	n, backlog = q.take(dst[:portion])
+	n, backlog = q.take(dst[:allowed])
 	q.flooded = q.flooded && backlog > 0
-	limited := n == portion && n < len(dst) && backlog > 0
+	limited := n == allowed && n < len(dst) && backlog > 0
 	q.Limit.noteTaken(n, limited)
 	if limited && n+backlog <= len(dst) {
 		return n, 0 // The rest waits only for the next pass. The other members would take a backlog for a lack of credit.
@@ -62,7 +62,7 @@ func (q *Queue) take(dst []batch.Datagram) (n, backlog int) {
 		q.tookBarrier = true
 	}
 	backlog += len(q.waiting)
-	q.news = false
+	q.light = false
 	q.empty = backlog == 0
 	if n < len(dst) { // otherwise the rest waits for credit, and the protocol knows when that comes
 		q.held = backlog > 0
@@ -70,8 +70,8 @@ func (q *Queue) take(dst []batch.Datagram) (n, backlog int) {
 	return n, backlog
 }
 
-// InPortions tells package order whether the present step goes on with a flood that Limit has interrupted.
-func (q *Queue) InPortions() bool { return q.Limit.active && q.Limit.resumes }
+// ResumesFlood tells package order whether the present step goes on with a flood that Limit has interrupted.
+func (q *Queue) ResumesFlood() bool { return q.Limit.active && q.Limit.resumes }
 
 // TookBarrier tells package order whether the last call of Take has returned an announcement with Barrier set.
 func (q *Queue) TookBarrier() bool { return q.tookBarrier }
@@ -81,12 +81,12 @@ func (q *Queue) TookBarrier() bool { return q.tookBarrier }
 func (q *Queue) NoteAppended() bool {
 	wake := q.empty
 	q.empty = false
-	q.news = q.news || wake
+	q.light = q.light || wake
 	return wake
 }
 
-// HasNews reports whether the queue has got messages since a step left it empty, and they are not a flood.
-func (q *Queue) HasNews() bool { return q.news && !q.flooded }
+// HasLightMessage reports whether a light message is waiting: the queue has got messages since a step left it empty, and they are not a flood.
+func (q *Queue) HasLightMessage() bool { return q.light && !q.flooded }
 
 // HoldsBack reports whether datagrams wait for memory, which Release brings.
 func (q *Queue) HoldsBack() bool { return q.held }

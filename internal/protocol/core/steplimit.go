@@ -50,8 +50,8 @@ func (l *StepLimit) End() (again bool) {
 	return l.reached
 }
 
-// HasLeftSome reports whether the limit has left datagrams in the queue in the last step.
-func (l *StepLimit) HasLeftSome() bool { return l.reached }
+// IsReached reports whether the limit has left datagrams in the queue in the last step.
+func (l *StepLimit) IsReached() bool { return l.reached }
 
 // IsLong reports whether the last step was long. Only then does NotePass use its times.
 func (l *StepLimit) IsLong() bool { return l.taken >= minPerStep }
@@ -64,8 +64,8 @@ func (l *StepLimit) NotePass(t PassTimes) {
 	}
 }
 
-// portion returns how many of n datagrams of a flood the step may still take.
-func (l *StepLimit) portion(n int) int {
+// allowed returns how many of n datagrams of a flood the step may still take.
+func (l *StepLimit) allowed(n int) int {
 	if !l.active || l.perStep == 0 {
 		return n
 	}

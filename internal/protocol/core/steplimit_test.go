@@ -39,11 +39,11 @@ func TestStepLimitFollowsTheTimesOfPasses(t *testing.T) {
 			l.End()
 			l.NotePass(p.times)
 		}
-		if got := l.portion(unlimited); got != unlimited {
+		if got := l.allowed(unlimited); got != unlimited {
 			t.Errorf("%s: a limit of %d outside a step", c.name, got)
 		}
 		l.Begin()
-		if got := l.portion(unlimited); got != c.want {
+		if got := l.allowed(unlimited); got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
 	}
@@ -67,7 +67,7 @@ func appendDatagrams(t *testing.T, q *Queue, n int) {
 	}
 }
 
-func TestOnlyAFloodLeavesInPortions(t *testing.T) {
+func TestOnlyAFloodLeavesInLimitedSteps(t *testing.T) {
 	for _, c := range []struct {
 		name           string
 		full           bool
@@ -78,9 +78,9 @@ func TestOnlyAFloodLeavesInPortions(t *testing.T) {
 		{name: "a burst", queued: 90, credit: 200, n: 90},
 		{name: "a flood with credit for all", full: true, queued: 90, credit: 90, n: 64, again: true},
 		{name: "a flood with credit for more", full: true, queued: 90, credit: 89, n: 64, backlog: 26, again: true},
-		{name: "a flood with credit for a portion", full: true, queued: 90, credit: 64, n: 64, backlog: 26},
+		{name: "a flood with credit for one limited step", full: true, queued: 90, credit: 64, n: 64, backlog: 26},
 		{name: "a flood without credit", full: true, queued: 90, backlog: 90},
-		{name: "the last portion", full: true, queued: 64, credit: 200, n: 64},
+		{name: "its last step", full: true, queued: 64, credit: 200, n: 64},
 	} {
 		q := queueWith(t, c.queued)
 		if c.full {
@@ -92,8 +92,8 @@ func TestOnlyAFloodLeavesInPortions(t *testing.T) {
 			t.Errorf("%s: %d taken, a backlog of %d, again %v", c.name, n, backlog, again)
 		}
 		q.Limit.Begin()
-		if _, left := q.Take(nil); left != c.queued-c.n || q.InPortions() != c.again {
-			t.Errorf("%s: the next step finds %d datagrams, in portions: %v", c.name, left, q.InPortions())
+		if _, left := q.Take(nil); left != c.queued-c.n || q.ResumesFlood() != c.again {
+			t.Errorf("%s: the next step finds %d datagrams, and resumes a flood: %v", c.name, left, q.ResumesFlood())
 		}
 	}
 }
@@ -101,17 +101,17 @@ func TestOnlyAFloodLeavesInPortions(t *testing.T) {
 func TestAFloodEndsWhenTheQueueIsEmpty(t *testing.T) {
 	q, dst := queueWith(t, 10), make([]batch.Datagram, 200)
 	q.NoteFull()
-	if q.HasNews() {
-		t.Error("a flood counts as news")
+	if q.HasLightMessage() {
+		t.Error("a flood counts as a light message")
 	}
 	q.Take(dst)
 	appendDatagrams(t, q, 80)
-	if !q.HasNews() {
-		t.Error("a burst is no news")
+	if !q.HasLightMessage() {
+		t.Error("a burst does not count as a light message")
 	}
 	q.Limit.Begin()
-	if n, _ := q.Take(dst); n != 80 || q.HasNews() {
-		t.Errorf("a step takes %d of 80 datagrams; news afterwards: %v", n, q.HasNews())
+	if n, _ := q.Take(dst); n != 80 || q.HasLightMessage() {
+		t.Errorf("a step takes %d of 80 datagrams; a light message waits afterwards: %v", n, q.HasLightMessage())
 	}
 }
 
@@ -122,26 +122,26 @@ func TestOnlyAFullReceiveOfSingleDatagramsIsRepeated(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		arrivals   []batch.Received
-		news       bool
+		light      bool
 		elapsed    int64
 		want, asks bool
 	}{
 		{name: "a full receive", arrivals: full, elapsed: drainTime - 1, want: true, asks: true},
 		{name: "a long drain", arrivals: full, elapsed: drainTime, asks: true},
-		{name: "a waiting message", arrivals: full, news: true, asks: true},
+		{name: "a waiting message", arrivals: full, light: true, asks: true},
 		{name: "one arrival fewer", arrivals: full[1:]},
 		{name: "a train", arrivals: withTrain},
 	} {
 		asked := false
-		hasNews := func() bool {
+		hasLightMessage := func() bool {
 			asked = true
-			return c.news
+			return c.light
 		}
 		elapsed := func() int64 {
 			asked = true
 			return c.elapsed
 		}
-		if got := ReceivesAgain(c.arrivals, hasNews, elapsed); got != c.want || asked != c.asks {
+		if got := ReceivesAgain(c.arrivals, hasLightMessage, elapsed); got != c.want || asked != c.asks {
 			t.Errorf("%s: receives again: %v, has asked its driver: %v", c.name, got, asked)
 		}
 	}

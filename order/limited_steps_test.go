@@ -7,14 +7,14 @@ import (
 	"stampede/wire"
 )
 
-// portionQueue is a queue whose driver sends a flood in portions.
-type portionQueue struct{ queue }
+// limitedQueue is a queue whose driver sends a flood in limited steps.
+type limitedQueue struct{ queue }
 
-func (portionQueue) InPortions() bool { return true }
+func (limitedQueue) ResumesFlood() bool { return true }
 
-// beforePortion returns the sequencer of a world. A message of each other member has just arrived there, and its next step
-// sends a portion of a flood.
-func beforePortion(t *testing.T, members int) *node {
+// beforeLimitedStep returns the sequencer of a world. A message of each other member has just arrived there, and its next step
+// resumes a flood.
+func beforeLimitedStep(t *testing.T, members int) *node {
 	w := quietWorld(t, shape{members: members})
 	w.run(200_000_000, nil) // Stamps keep no gap just after the clock has begun.
 	for _, n := range w.nodes[1:] {
@@ -24,13 +24,13 @@ func beforePortion(t *testing.T, members int) *node {
 	w.now += w.fault.delay
 	w.arrivals()
 	sequencer := w.nodes[0]
-	sequencer.source = portionQueue{queue{sequencer.packer}}
+	sequencer.source = limitedQueue{queue{sequencer.packer}}
 	sequencer.send(wire.Agreed, payload(2000, 0))
 	return sequencer
 }
 
-func TestStampsGoBeforeAPortion(t *testing.T) {
-	n := beforePortion(t, 3)
+func TestStampsGoBeforeALimitedStep(t *testing.T) {
+	n := beforeLimitedStep(t, 3)
 	first := n.s.sender.next
 	n.pass()
 	for d := first; d < n.s.sender.next; d++ {
@@ -42,12 +42,12 @@ func TestStampsGoBeforeAPortion(t *testing.T) {
 }
 
 // A member that is left out could be left out by each further step of the flood, too.
-func TestStepWithAPortionStampsAllMembers(t *testing.T) {
+func TestLimitedStepStampsAllMembers(t *testing.T) {
 	for name, c := range map[string]struct{ members, stampsUnderWay int }{
 		"a gap between stamps":           {members: 3, stampsUnderWay: 20},
 		"more members than early stamps": {members: maxEarlyStamps + 3},
 	} {
-		n := beforePortion(t, c.members)
+		n := beforeLimitedStep(t, c.members)
 		n.s.flow.NoteUnderWay(n.w.now, flow.Amount{}, c.stampsUnderWay)
 		if gap := n.s.flow.StampGap(); (gap > 0) != (c.stampsUnderWay > 0) {
 			t.Fatalf("%s: the gap is %d ns", name, gap)

@@ -1,4 +1,4 @@
-package evs
+package slowreader
 
 import "stampede/wire"
 
@@ -9,32 +9,32 @@ import "stampede/wire"
 const (
 	// cycleSkew is how much later, in ns, one member of a cycle can find it than another. A reader stays blocked for so long
 	// after its call, and other members are forgiven so late. Otherwise the first relief would hide the cycle from them.
-	cycleSkew = 2 * int64(lagInterval)
+	cycleSkew = 2 * int64(CheckInterval)
 
-	// reliefTime is the time, in ns, after which no call needs a relief any more.
-	reliefTime = 2 * stuckTimeout
+	// ReliefTime is the time, in ns, after which no call needs a relief any more.
+	ReliefTime = 2 * StuckTimeout
 )
 
-// A cycle is how a blocked reader waits for itself through debts. The zero value means that it does not.
-type cycle struct {
-	// debtors wait for what they owe the handle. Each is this processor, or a member for which this processor waits through
+// A Cycle is how a blocked reader waits for itself through debts. The zero value means that it does not.
+type Cycle struct {
+	// Debtors wait for what they owe the handle. Each is this processor, or a member for which this processor waits through
 	// blocked readers only.
-	debtors  []wire.ProcessorID
-	isRemote bool // whether one of them is another member
+	Debtors  []wire.ProcessorID
+	IsRemote bool // whether one of them is another member
 }
 
-// progress is how far a handle and its processor have got at some time.
-type progress struct {
-	at       int64  // time (ns) at which a pass began
-	received uint64 // number of events that the handle has received
-	accepted uint64 // number of the newest message that the send queue has accepted
-	sent     int64  // number of datagrams that have left the send queue
+// Progress is how far a handle and its processor have got at some time.
+type Progress struct {
+	At       int64  // time (ns) at which a pass began
+	Received uint64 // number of events that the handle has received
+	Accepted uint64 // number of the newest message that the send queue has accepted
+	Sent     int64  // number of datagrams that have left the send queue
 }
 
 // relief is the last relief of a handle. The zero value stands for a handle that has had none. Only the loop uses it.
 type relief struct {
-	granted progress // progress when the call was stuck
-	cycle   cycle    // the cycle in which it was; empty if it waited for the deliveries that its handle held
+	granted Progress // progress when the call was stuck
+	cycle   Cycle    // the cycle in which it was; empty if it waited for the deliveries that its handle held
 	doubles bool     // whether the debtors are forgiven twice as much as before, so that a long burst needs few reliefs
 
 	isPending bool  // whether no check has applied the relief yet
@@ -45,9 +45,9 @@ type relief struct {
 // must be earned.
 func (r *relief) applies(lastPass int64) bool {
 	if r.isPending {
-		return !r.cycle.isRemote || lastPass-r.granted.at >= cycleSkew
+		return !r.cycle.IsRemote || lastPass-r.granted.At >= cycleSkew
 	}
-	return r.granted.at != 0 && r.neededAt == lastPass
+	return r.granted.At != 0 && r.neededAt == lastPass
 }
 
 // noteCall notes that a call waits behind the message with this number, and whether it needs the relief. The stuck call
@@ -56,10 +56,10 @@ func (r *relief) applies(lastPass int64) bool {
 //
 // "Most" is three quarters. While the relief applies, the processor is forgiven whenever it has used up its share. So the
 // need must end before that, or one relief would add a second share to the backlog. The exact fraction is not critical.
-func (r *relief) noteCall(now progress, number uint64, share int64) {
-	isUnfinished := number <= r.granted.accepted || now.sent-r.granted.sent < share*3/4
-	if isUnfinished && now.received == r.granted.received && now.at-r.granted.at < reliefTime {
-		r.neededAt = now.at
+func (r *relief) noteCall(now Progress, number uint64, share int64) {
+	isUnfinished := number <= r.granted.Accepted || now.Sent-r.granted.Sent < share*3/4
+	if isUnfinished && now.Received == r.granted.Received && now.At-r.granted.At < ReliefTime {
+		r.neededAt = now.At
 	}
 }
 
@@ -77,11 +77,11 @@ type reliefFacts struct {
 }
 
 // factsFor returns the facts for a call that is stuck in a cycle, which may be empty.
-func (r *relief) factsFor(now progress, c cycle, mayGrow, isRouted bool) reliefFacts {
+func (r *relief) factsFor(now Progress, c Cycle, mayGrow, isRouted bool) reliefFacts {
 	return reliefFacts{
-		mayGrow: mayGrow, isRouted: isRouted, viaDebts: len(c.debtors) > 0, isRemote: c.isRemote,
-		isFirst: r.granted.at == 0, wasRemote: r.cycle.isRemote,
-		hasReceived: now.received != r.granted.received, hasSent: now.sent != r.granted.sent,
+		mayGrow: mayGrow, isRouted: isRouted, viaDebts: len(c.Debtors) > 0, isRemote: c.IsRemote,
+		isFirst: r.granted.At == 0, wasRemote: r.cycle.IsRemote,
+		hasReceived: now.Received != r.granted.Received, hasSent: now.Sent != r.granted.Sent,
 	}
 }
 
@@ -99,4 +99,20 @@ func (f reliefFacts) earnRelief() bool {
 		return true
 	}
 	return f.hasReceived
+}
+
+// IsRelieved reports whether the check after the pass that began at this time applies a relief.
+func (r *Reader) IsRelieved(lastPass int64) bool { return r.relief.applies(lastPass) }
+
+// TakeRelief returns the debtors that a new relief forgives, and whether it forgives them twice as much as before. It returns
+// them only once, or the relief would follow the floods of other members.
+func (r *Reader) TakeRelief() (debtors []wire.ProcessorID, doubles, isNew bool) {
+	isNew = r.relief.isPending
+	r.relief.isPending = false
+	return r.relief.cycle.Debtors, r.relief.doubles, isNew
+}
+
+// HasReceivedSinceRelief reports whether a program that has received so many events has got further since its last relief.
+func (r *Reader) HasReceivedSinceRelief(received uint64) bool {
+	return received != r.relief.granted.Received
 }

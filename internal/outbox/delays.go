@@ -1,10 +1,10 @@
-package evs
+package outbox
 
 import "slices"
 
 // delays measure how long this processor's messages wait in the send queue, and then for their place
 // in the order. In each pass, the loop records both delays for the oldest message only. So a flood costs
-// no more than a single message. sendQueue.mu guards the fields.
+// no more than a single message. Queue.mu guards the fields.
 type delays struct {
 	appended int64 // time (ns) since which the oldest message in the send queue has waited; 0 if none waits
 	taken    int64 // time (ns) at which the oldest message that this pass took for sending was queued; 0 if it took none

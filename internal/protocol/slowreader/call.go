@@ -1,15 +1,15 @@
-package evs
+package slowreader
 
 // A send or Flush that waits goes through the states below. It begins again whenever its program receives an event, and
 // after each relief of its handle:
 //
-//	waiting ──stuckTimeout──> blocked <──> in a cycle ──stuckTimeout──> stuck
+//	waiting ──StuckTimeout──> blocked <──> in a cycle ──StuckTimeout──> stuck
 //
 // So a call that waits for any reader but its own is never stuck, however long that takes. A call that follows a blocked one
 // can begin as blocked; see firstState. This file knows only the facts that it is given.
 
-// stuckTimeout is the time, in ns, for which a call is waiting before it is blocked, and in a cycle before it is stuck.
-const stuckTimeout = 200_000_000
+// StuckTimeout is the time, in ns, for which a call is waiting before it is blocked, and in a cycle before it is stuck.
+const StuckTimeout = 200_000_000
 
 // A callState is the state of a call that waits.
 type callState uint8
@@ -33,7 +33,7 @@ type callFacts struct {
 
 	relievedAt       int64 // time of the handle's last relief
 	hasReceivedSince bool  // whether the program has received since that relief
-	failedAt         int64 // time of the last ErrWouldBlock, or of a deadline that ended a call after stuckTimeout or more
+	failedAt         int64 // time of the last ErrWouldBlock, or of a deadline that ended a call after StuckTimeout or more
 
 	waitsForItself bool // whether the handle's own backlog keeps its processor from sending
 }
@@ -41,11 +41,11 @@ type callFacts struct {
 // firstState returns the state in which a call begins. A program whose last call was blocked has not just paused.
 func (f *callFacts) firstState() callState {
 	// If each call of a long burst had to be waiting first, the program would crawl.
-	goesOn := f.relievedAt != 0 && f.hasReceivedSince && f.now-f.relievedAt < reliefTime
+	goesOn := f.relievedAt != 0 && f.hasReceivedSince && f.now-f.relievedAt < ReliefTime
 
-	// If the calls of a program have deadlines below twice stuckTimeout, none of them would ever be stuck. And a server that
+	// If the calls of a program have deadlines below twice StuckTimeout, none of them would ever be stuck. And a server that
 	// drops the replies to a batch of events would take so long that it got ErrSlow.
-	triesAgain := f.failedAt > f.relievedAt && f.now-f.failedAt < stuckTimeout
+	triesAgain := f.failedAt > f.relievedAt && f.now-f.failedAt < StuckTimeout
 
 	if goesOn || triesAgain {
 		return callBlocked
@@ -69,7 +69,7 @@ func (c *waitingCall) advance(f *callFacts) {
 	case c.since <= f.relievedAt:
 		c.enter(callWaiting, f.relievedAt)
 	}
-	isOver := f.now-c.since >= stuckTimeout
+	isOver := f.now-c.since >= StuckTimeout
 	switch {
 	case c.state == callWaiting && !isOver:
 	case !f.waitsForItself:
@@ -89,14 +89,14 @@ func (c *waitingCall) enter(state callState, at int64) {
 // isBlocked reports whether the call makes its program a blocked reader.
 func (c *waitingCall) isBlocked() bool { return c.state >= callBlocked }
 
-// hasLasted reports whether the call has waited for stuckTimeout, while its program has received nothing.
+// hasLasted reports whether the call has waited for StuckTimeout, while its program has received nothing.
 func (c *waitingCall) hasLasted(now int64) bool {
-	return c.state != callNew && now-c.began >= stuckTimeout
+	return c.state != callNew && now-c.began >= StuckTimeout
 }
 
 // foundCycleAtOnce reports, for a stuck call, whether all programs in its cycle were blocked from the start. Then all of them
 // have gone on after their last reliefs.
 //
-// Such a cycle is found within a few checks. If one of the programs had to be waiting first, it takes about stuckTimeout. Half
+// Such a cycle is found within a few checks. If one of the programs had to be waiting first, it takes about StuckTimeout. Half
 // of that separates the two cases, with the same margin for both.
-func (c *waitingCall) foundCycleAtOnce() bool { return c.since-c.began < stuckTimeout/2 }
+func (c *waitingCall) foundCycleAtOnce() bool { return c.since-c.began < StuckTimeout/2 }

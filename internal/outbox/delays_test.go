@@ -1,4 +1,4 @@
-package evs
+package outbox
 
 import "testing"
 

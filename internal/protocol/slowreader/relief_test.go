@@ -1,4 +1,4 @@
-package evs
+package slowreader
 
 import "testing"
 
@@ -29,33 +29,33 @@ func TestFurtherReliefMustBeEarned(t *testing.T) {
 
 func TestReliefLastsWhileACallNeedsIt(t *testing.T) {
 	const share = 100
-	granted := progress{at: 1, received: 10, accepted: 20}
+	granted := Progress{At: 1, Received: 10, Accepted: 20}
 	for _, c := range []struct {
 		name   string
-		now    progress
+		now    Progress
 		number uint64
 		want   bool
 	}{
-		{"the stuck call", progress{at: 2, received: 10, sent: share}, 20, true},
-		{"a later call", progress{at: 2, received: 10, sent: share / 2}, 21, true},
-		{"a share was sent", progress{at: 2, received: 10, sent: share}, 21, false},
-		{"the program receives", progress{at: 2, received: 11}, 20, false},
-		{"the time is over", progress{at: 1 + reliefTime, received: 10}, 20, false},
+		{"the stuck call", Progress{At: 2, Received: 10, Sent: share}, 20, true},
+		{"a later call", Progress{At: 2, Received: 10, Sent: share / 2}, 21, true},
+		{"a share was sent", Progress{At: 2, Received: 10, Sent: share}, 21, false},
+		{"the program receives", Progress{At: 2, Received: 11}, 20, false},
+		{"the time is over", Progress{At: 1 + ReliefTime, Received: 10}, 20, false},
 	} {
 		r := relief{granted: granted}
 		r.noteCall(c.now, c.number, share)
-		if got := r.applies(c.now.at); got != c.want {
+		if got := r.applies(c.now.At); got != c.want {
 			t.Errorf("%s: the relief applies: %v, want %v", c.name, got, c.want)
 		}
 	}
 }
 
 func TestPendingReliefWaitsOnlyForOtherMembers(t *testing.T) {
-	r := relief{granted: progress{at: 1}, isPending: true}
-	if !r.applies(1) || !r.applies(1+10*reliefTime) {
+	r := relief{granted: Progress{At: 1}, isPending: true}
+	if !r.applies(1) || !r.applies(1+10*ReliefTime) {
 		t.Error("a relief that no call needs any more is never applied")
 	}
-	r.cycle.isRemote = true
+	r.cycle.IsRemote = true
 	if r.applies(cycleSkew) || !r.applies(1+cycleSkew) {
 		t.Error("other members must be forgiven after cycleSkew, and no sooner")
 	}

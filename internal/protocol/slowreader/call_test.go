@@ -1,4 +1,4 @@
-package evs
+package slowreader
 
 import (
 	"testing"
@@ -68,17 +68,17 @@ func TestCallGoesThroughItsStates(t *testing.T) {
 
 func TestBlockedReaderIsNotSilent(t *testing.T) {
 	for _, c := range []struct {
-		lag  lag
-		want readerState
+		reader Reader
+		want   State
 	}{
-		{lag{idle: silentTimeout - 1}, readerReading},
-		{lag{idle: silentTimeout}, readerSilent},
-		{lag{idle: silentTimeout, blockedUntil: 11}, readerBlocked},
-		{lag{blockedUntil: 11, inCycle: true}, readerInCycle},
-		{lag{blockedUntil: 10, inCycle: true}, readerReading},
+		{Reader{Idle: silentTimeout - 1}, Reading},
+		{Reader{Idle: silentTimeout}, silent},
+		{Reader{Idle: silentTimeout, BlockedUntil: 11}, Blocked},
+		{Reader{BlockedUntil: 11, inCycle: true}, inCycle},
+		{Reader{BlockedUntil: 10, inCycle: true}, Reading},
 	} {
-		if got := c.lag.state(10); got != c.want {
-			t.Errorf("%+v: the reader is %v, want %v", c.lag, got, c.want)
+		if got := c.reader.State(10); got != c.want {
+			t.Errorf("%+v: the reader is %v, want %v", c.reader, got, c.want)
 		}
 	}
 }

@@ -1,0 +1,298 @@
+package outbox
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"stampede/batch"
+	"stampede/internal/protocol/core"
+	"stampede/internal/protocol/groups"
+	"stampede/internal/protocol/slowreader"
+	"stampede/wire"
+)
+
+// The methods of a Sender return these errors, those of their context, and those of core.Queue.
+var (
+	ErrClosed     = errors.New("outbox: the sender or the queue is closed")
+	ErrWouldBlock = errors.New("outbox: the call might wait for ever")
+)
+
+// An Owner is the handle that a Sender sends for. Only calls that wait, or may yield, ask it anything.
+type Owner interface {
+	// Received returns the number of events that the program has received.
+	Received() uint64
+	// IsFull reports whether the program must receive first.
+	IsFull() bool
+	// BeginWait is called without a lock before a call waits. If it returns false, the call fails with ErrWouldBlock
+	// instead. followsFailure says whether the handle's last call has failed in that way.
+	BeginWait(followsFailure bool) bool
+	// Reader returns what the loop knows of the program's reading. The loop calls it with the queue's lock held.
+	Reader(blockedByApp bool) (*slowreader.Reader, slowreader.HandleFacts)
+}
+
+// A Sender puts the messages of one handle into a Queue. Several goroutines may use it at once.
+type Sender struct {
+	queue  *Queue
+	owner  Owner
+	closed *atomic.Bool
+
+	// The queue's lock guards these.
+	announced  bool              // whether the handle has ever joined a group, so that its closing must be announced
+	lastQueued uint64            // number of its newest message
+	burstBytes int64             // bytes that it has queued under congestion since it last had none queued
+	tickets    core.TicketHolder // places in line of the sends that were refused
+	caller     slowreader.Caller
+}
+
+// NewSender returns a sender whose calls fail once closed is set. That is no method of Owner, because each message needs it.
+func (o *Queue) NewSender(owner Owner, closed *atomic.Bool) Sender {
+	return Sender{queue: o, owner: owner, closed: closed}
+}
+
+// A Mode says how a message is sent.
+type Mode uint8
+
+// These are the values of a Mode.
+const (
+	Try  Mode = iota // The message is copied. If there is no room, the sender takes a ticket and gets batch.ErrFull.
+	Wait             // It is copied, and the sender waits for room.
+	Lend             // As with Wait, but only a short message is copied.
+)
+
+// attempt says how a sender comes to the queue.
+type attempt uint8
+
+const (
+	mayYield       attempt = iota // a blocking call begins
+	mayWait                       // it waits only if there is no room
+	hasReservation                // it has waited, and core.Room has kept room for it
+	cannotWait                    // it takes a ticket and gets batch.ErrFull if there is no room
+)
+
+// Send packs a message into the queue, and returns its number. lent reports whether the queue still refers to the parts.
+//
+// A sender that cannot wait any longer makes a last attempt. So it gets no error from yielding, and keeps a place in
+// line if it calls again.
+func (s *Sender) Send(ctx context.Context, m *batch.Message, parts [][]byte, mode Mode) (number uint64, lent bool, err error) {
+	o, size, a := s.queue, 0, mayYield
+	for _, part := range parts {
+		size += len(part)
+	}
+	if mode == Try {
+		a = cannotWait
+	}
+	var interrupted error
+	for {
+		o.mu.Lock()
+		if a == hasReservation {
+			o.room.EndReservation(size)
+		}
+		switch {
+		case o.closed || s.closed.Load():
+			err = ErrClosed
+		case a == mayYield && o.yields(s, o.useful):
+			err = errYields
+		case o.room.Free() <= 0 && !o.enterFull(s, m, size, a):
+			err = batch.ErrFull
+		case o.compressesUnlocked(size):
+			number, err = o.appendCompressed(s, m, parts, size)
+		case mode == Lend:
+			number, lent, err = o.lend(m, parts)
+		default:
+			number, err = o.queue.Append(m, parts)
+		}
+		if err == nil {
+			break
+		}
+		w := o.unlockRefusing(s, err, size, a)
+		if w == nil {
+			if err == batch.ErrFull && interrupted != nil {
+				err = interrupted
+			}
+			return 0, false, err
+		}
+		a, interrupted = s.awaitRoom(ctx, w)
+	}
+	if s.tickets.HasTickets() {
+		o.room.EndTicket(&s.tickets, size)
+	}
+	o.room.NoteQueued(number, size)
+	o.noteQueued(s, number, size)
+	if o.noteAppended() {
+		o.unlockWaking(number)
+	} else {
+		o.mu.Unlock()
+	}
+	return number, lent, nil
+}
+
+// errYields says that a sender is to wait although the queue has room. No caller gets it.
+var errYields = errors.New("outbox: the sender yields")
+
+// unlockRefusing releases the lock after a message that was not accepted. If the sender is to wait, it first registers a
+// waiter, so that no wake-up is missed.
+func (o *Queue) unlockRefusing(s *Sender, reason error, size int, a attempt) (w *waiter) {
+	defer o.mu.Unlock()
+	switch reason {
+	case errYields:
+		w = o.wait(s, 0)
+		w.yields = true
+	case batch.ErrFull:
+		o.refused++
+		o.queue.NoteFull()
+		if a != cannotWait {
+			w = o.wait(s, size)
+		}
+	}
+	return w
+}
+
+// awaitRoom waits for w, and returns the sender's next attempt.
+func (s *Sender) awaitRoom(ctx context.Context, w *waiter) (next attempt, interrupted error) {
+	next = hasReservation
+	if w.yields {
+		next = mayWait
+	}
+	if err := s.await(ctx, w); err != nil {
+		return cannotWait, err
+	}
+	return next, nil
+}
+
+// enterFull reports whether a message goes on to the queue although that is full. If not, a sender that cannot wait
+// takes a ticket. The lock is held.
+func (o *Queue) enterFull(s *Sender, m *batch.Message, size int, a attempt) bool {
+	invalid := size > o.maxMessageBytes || m.Guarantee > wire.Safe // The queue returns the error for it.
+	if invalid || a == hasReservation || o.room.Fits(size) {
+		return true
+	}
+	return a == cannotWait && o.room.TakeTicket(o.passAt, &s.tickets, size)
+}
+
+// lend is core.Queue.Lend. The lock is held.
+func (o *Queue) lend(m *batch.Message, parts [][]byte) (number uint64, lent bool, err error) {
+	loan := o.loan()
+	loan.Handle = uint32(m.Origin)
+	number, err = o.queue.Lend(m, parts, loan)
+	lent = loan.Outstanding() > 0
+	if lent {
+		o.lent++
+	} else {
+		o.loans = append(o.loans, loan)
+	}
+	return number, lent, err
+}
+
+// yields reports whether a blocking send of s should wait although the queue has room. On a congested network, more than
+// limit bytes would only delay the messages of other handles. A handle with little in the queue never yields, and neither
+// does one that must receive first. The lock is held.
+func (o *Queue) yields(s *Sender, limit int) bool {
+	return limit > 0 && min(int64(o.queue.Queued()), s.burstBytes) > int64(limit) && s.lastQueued > o.queue.Sent() && !s.owner.IsFull()
+}
+
+// noteQueued notes that the queue has accepted a message of s. The lock is held.
+func (o *Queue) noteQueued(s *Sender, number uint64, size int) {
+	if o.useful > 0 {
+		if s.lastQueued <= o.queue.Sent() {
+			s.burstBytes = 0
+		}
+		s.burstBytes += int64(size)
+	}
+	o.last, s.lastQueued = number, number
+}
+
+// Flush waits until all accepted messages, of all senders, have their place in the order.
+func (s *Sender) Flush(ctx context.Context) error {
+	o := s.queue
+	o.mu.Lock()
+	if o.closed || s.closed.Load() {
+		o.mu.Unlock()
+		return ErrClosed
+	}
+	w := o.waiter(s)
+	w.call.FollowsFailure = w.call.FollowsFailure && o.blockedByApp // Otherwise the next pass may end the wait.
+	o.flushing = append(o.flushing, w)
+	o.mu.Unlock()
+	o.loop.Wake()
+	return s.await(ctx, w)
+}
+
+// Abandon ends the waiting calls of a sender that is closed.
+func (s *Sender) Abandon() {
+	o := s.queue
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.room.Forget(&s.tickets)
+	over := func(w *waiter) (error, bool) { return ErrClosed, w.sender == s }
+	o.waiting, o.flushing = endWaits(o.waiting, over), endWaits(o.flushing, over)
+}
+
+// Announce tells all members what the handle does. If the queue is full, a handle that joins groups waits. sent is false if
+// no message was needed; see core.Queue.Announce.
+func (s *Sender) Announce(ctx context.Context, a *groups.Announcement) (sent bool, err error) {
+	for waited := false; ; waited = true {
+		sent, w, err := s.queue.announce(s, a, waited)
+		if w == nil {
+			return sent, err
+		}
+		if err := s.await(ctx, w); err != nil {
+			return false, err
+		}
+	}
+}
+
+// announce is one attempt of Announce. If it returns a waiter, the queue was full.
+// A Join that runs at the same time as the closing of its handle is announced before the End, or refused.
+// A full queue takes one Join at once, and further ones when they have waited. A handle that must receive first
+// would wait for itself, so its Joins use the room that the queue has beyond its limit.
+func (o *Queue) announce(s *Sender, a *groups.Announcement, waited bool) (sent bool, w *waiter, err error) {
+	o.mu.Lock()
+	switch {
+	case o.closed, a.Op == groups.Join && s.closed.Load():
+		o.mu.Unlock()
+		return false, nil, ErrClosed
+	case a.Op == groups.End && !s.announced:
+		o.mu.Unlock()
+		return false, nil, nil
+	case a.Op == groups.Join && o.joinedFull && !waited && !s.owner.IsFull():
+		w = o.wait(s, 0)
+		o.mu.Unlock()
+		return false, w, batch.ErrFull
+	}
+	sent, err = o.queue.Announce(a)
+	if err == nil && a.Op == groups.Join {
+		s.announced = true
+		o.joinedFull = sent && !o.room.Fits(0)
+	}
+	wake := sent && o.noteAppended()
+	if err == batch.ErrFull {
+		w = o.wait(s, 0)
+	}
+	o.mu.Unlock()
+	if wake {
+		o.loop.Wake()
+	}
+	return sent, w, err
+}
+
+// unlockWaking releases the lock after a message that has found the queue empty. It wakes the loop, or sends the
+// message itself.
+func (o *Queue) unlockWaking(number uint64) {
+	single := o.spacing.noteFirst(o.delays.appended, number) && o.queue.Backlog() == 1
+	o.mu.Unlock()
+	if single {
+		o.loop.SendNow()
+	} else {
+		o.loop.Wake()
+	}
+}
+
+// noteAppended is core.Queue.NoteAppended. The lock is held.
+func (o *Queue) noteAppended() (wake bool) {
+	wake = o.queue.NoteAppended()
+	if wake {
+		o.delays.appended = o.loop.Now()
+	}
+	return wake
+}
