@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -184,5 +185,20 @@ func TestJudgeAfterSilence(t *testing.T) {
 		if all := judgeQuiet(r); len(all) != 1 || !strings.HasPrefix(all[0].String(), want) {
 			t.Errorf("%v, want %s", all, want)
 		}
+	}
+}
+
+// Datagrams that are lost in a row are one loss for the judge, but the reader compares the verdict with the table.
+func TestVerdictStatesTheLossOfTheTable(t *testing.T) {
+	r := resultOf(3, rand.New(rand.NewPCG(1, 2)), func(Test, int, int) (float64, float64) { return 0, 1 })
+	for _, test := range []Test{UnicastSingle, MulticastSingle} {
+		for from := range 2 {
+			r.add(test, from, 2, Link{Sent: 1_000_000, Received: 800_000, Losses: 100_000})
+		}
+	}
+	findings, _ := Judge(r, new(DefaultLimits()))
+	lostIn := r.columns()[slices.IndexFunc(r.columns(), func(c column) bool { return c.title == "lost in" })]
+	if want := "node3 loses " + lostIn.cell(2, "") + " %"; len(findings) != 1 || !strings.HasPrefix(findings[0].Found, want) {
+		t.Errorf("%+v, want %q", findings, want)
 	}
 }

@@ -34,7 +34,7 @@ func (r *Result) columns() []column {
 		in, out := j.rates(true, test), j.rates(false, test)
 		return each(func(i int) float64 { return lower(in[i], out[i]) / 1e9 })
 	}
-	e := newEvidence(len(r.Hosts), r.count(func(l Link) int { return l.Sent - l.Received }, UnicastSingle, MulticastSingle))
+	e := newEvidence(len(r.Hosts), r.lostDatagrams())
 	lost := func(in bool) []float64 {
 		return each(func(i int) float64 {
 			if sum, _ := e.sum(i, in); sum.tried > 0 {
