@@ -2,6 +2,7 @@ package worker
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"time"
 
@@ -10,15 +11,27 @@ import (
 
 // began and epoch are the same instant, by Go's clock and by CLOCK_MONOTONIC, which all processes
 // of a machine share. Go's clock measures the time since then without a system call.
-var began, epoch = calibrate()
+var began, epoch = calibrate(time.Now, readMonotonic)
 
-func calibrate() (time.Time, int64) {
+func readMonotonic() int64 {
 	var ts unix.Timespec
-	began := time.Now()
-	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
-		return began, began.UnixNano() // never seen; the wall clock is shared too
+	unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts) // Go's own clock is this one, so it cannot be missing.
+	return ts.Nano()
+}
+
+// calibrate reads both clocks several times, and keeps the quickest try. A thread that loses its CPU between the two
+// would shift all times of its process by the length of the wait.
+func calibrate(now func() time.Time, monotonic func() int64) (began time.Time, epoch int64) {
+	quickest := time.Duration(math.MaxInt64)
+	for range 10 {
+		before := now()
+		reading := monotonic()
+		if took := now().Sub(before); took < quickest {
+			quickest = took
+			began, epoch = before.Add(took/2), reading
+		}
 	}
-	return began, ts.Nano()
+	return began, epoch
 }
 
 // Now returns the shared clock in ns.
