@@ -54,7 +54,8 @@ func corosyncWith(name string, totem ...string) *engine {
 
 func corosyncUDPEngine() *engine {
 	e := corosyncKnetEngine()
-	e.name, e.lacks = "corosync-udp", e.lacks.and("seal", cannotSeal).and("links", hasOneLink)
+	e.name, e.lacks = "corosync-udp", e.lacks.and("links", hasOneLink)
+	e.unencrypted = true
 	e.describe = func(s *Scenario) {
 		describeExternal(s)
 		s.Transport = "multicast"

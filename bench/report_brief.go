@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -33,9 +32,9 @@ func (s *Scenario) about() string {
 func briefSubject(runs []Scenario, others ...column) []column {
 	longest, size := othersWidth, len("size")
 	for i := range runs {
-		longest, size = max(longest, utf8.RuneCountInString(runs[i].about())), max(size, len(bytesOf(&runs[i])))
+		longest, size = max(longest, utf8.RuneCountInString(runs[i].about())), max(size, len(briefSize(&runs[i])))
 	}
-	columns := append([]column{{"run", 0, func(r *row) string { return r.about() }}, {"size", size, func(r *row) string { return bytesOf(&r.Scenario) }},
+	columns := append([]column{{"run", 0, func(r *row) string { return r.about() }}, {"size", size, func(r *row) string { return briefSize(&r.Scenario) }},
 		figure("messages/s", 10, grouped, func(r *row) float64 { return r.DeliveredPerS })}, others...)
 	if !slices.ContainsFunc(runs, func(s Scenario) bool { return !s.Echo }) {
 		columns = slices.Delete(columns, 2, 3) // the rate is in the name, which needs the room
@@ -48,13 +47,22 @@ func briefSubject(runs []Scenario, others ...column) []column {
 	return columns
 }
 
-func bytesOf(s *Scenario) string { return strconv.Itoa(s.Size) + " B" }
+// briefSize is bytesOf for a column that has no room for a mix.
+func briefSize(s *Scenario) string {
+	if s.Mix != "" {
+		return "mix"
+	}
+	return bytesOf(s)
+}
+
+func bytesOf(s *Scenario) string { return s.sizes() + " B" }
 
 var (
-	briefP50 = figure("p50", 7, span, latency((*Latency).p50))
-	briefP99 = figure("p99", 7, span, latency((*Latency).p99))
-	briefMax = figure("longest", 7, span, latency((*Latency).longest))
-	briefGap = figure("gap", 7, span, func(r *row) float64 { return r.GapMS * 1e3 })
+	briefP50  = figure("p50", 7, span, latency((*Latency).p50))
+	briefP99  = figure("p99", 7, span, latency((*Latency).p99))
+	briefP999 = figure("p99.9", 7, span, latency((*Latency).p999))
+	briefMax  = figure("longest", 7, span, latency((*Latency).longest))
+	briefGap  = figure("gap", 7, span, func(r *row) float64 { return r.GapMS * 1e3 })
 )
 
 // span writes a time in µs with three digits.
@@ -92,11 +100,14 @@ func briefColumns(runs []Scenario) []column {
 func briefSummaryColumns(rows []row) []column {
 	var runs []Scenario
 	others := []column{briefP50}
+	if slices.ContainsFunc(rows, func(r row) bool { return r.Rate > 0 || r.hitsMember() }) {
+		others = append(others, briefP99)
+	}
 	if onlyEchoes(rows) {
-		others = append(others, briefP99, figure("÷bare", 5, hundredths, func(r *row) float64 { return r.Ratios["roundtrip"] }))
+		others = append(others, figure("÷bare", 5, hundredths, func(r *row) float64 { return r.Ratios["roundtrip"] }))
 	}
 	if slices.ContainsFunc(rows, func(r row) bool { return r.hitsMember() }) {
-		others = append(others, briefP99, briefMax)
+		others = append(others, briefMax)
 	}
 	if slices.ContainsFunc(rows, func(r row) bool { return r.GapMS > 0 }) {
 		others = append(others, briefGap)
@@ -146,7 +157,7 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 	}
 	writeWrapped(t.w, "", fmt.Sprintf("Stampede %s: %s %s, %s sending",
 		e.Version, listed(runs, "hosts", s.Hosts), hosts, listed(runs, "senders", senders)))
-	writeConditions(t.w, s.withDefaults(runs[0].varied()))
+	writeConditions(t.w, s, runs)
 	var length time.Duration
 	floods := 0
 	for i := range runs {

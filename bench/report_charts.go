@@ -46,12 +46,12 @@ func emptyBand(name string, n int) webpage.Line {
 	return webpage.Line{Name: name, Values: make([]*float64, n), Low: make([]*float64, n), High: make([]*float64, n)}
 }
 
-// timed returns the results for which is returns true, if they have a latency and are a first repetition.
-// Of the suite load, it returns only the knees.
-func timed(results []Result, is func(r *Result) bool) []*Result {
-	return filter(pointers(results), func(r *Result) bool {
-		return r.latency != nil && r.Repetition <= 1 && !r.RateNotReached && (r.Suite != loadSuite || r.Knee) && is(r)
-	})
+// timedRuns returns the rounds of each run for which is returns true, if they have a latency. Of the suite load, it
+// returns only the knees.
+func timedRuns(results []Result, is func(r *Result) bool) [][]*Result {
+	return groupBy(filter(pointers(results), func(r *Result) bool {
+		return r.LatencyUS.hasHistogram() && !r.RateNotReached && (r.Suite != loadSuite || r.Knee) && is(r)
+	}), (*Result).subject)
 }
 
 // engineLabel returns the name of the engine in the HTML report.
@@ -63,7 +63,7 @@ func (r *Result) engineLabel() string {
 }
 
 func (r *Result) label() string {
-	return fmt.Sprintf("%s, %s, %d B, %s, %d hosts", r.engineLabel(), r.Name, r.Size, r.Guarantee, r.Hosts)
+	return fmt.Sprintf("%s, %s, %s, %s, %d hosts", r.engineLabel(), r.Name, bytesOf(&r.Scenario), r.Guarantee, r.Hosts)
 }
 
 // loadCharts show p50 and p99 against the offered load, with a line for all rows that differ only in their rate.
@@ -110,72 +110,124 @@ func loadChart(name, unit string, lines [][]*row, percentile func(*Latency) floa
 
 var latencyAxis = webpage.Axis{Label: "latency", Log: true, Microseconds: true}
 
-// byRate divides results that are too many for one chart by their rates.
-func byRate(some []*Result) [][]*Result {
-	return groupBy(some, func(r *Result) string {
-		if len(some) <= webpage.MaxLines {
+// byRate divides runs that are too many for one chart by their rates.
+func byRate(runs [][]*Result) [][][]*Result {
+	return groupBy(runs, func(rounds []*Result) string {
+		if len(runs) <= webpage.MaxLines {
 			return ""
 		}
-		return rateInName.FindString(r.Name)
+		return rateInName.FindString(rounds[0].Name)
 	})
+}
+
+// chartPercentiles are the places on the X axis of a percentileChart.
+var chartPercentiles = []float64{10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 99.999}
+
+// percentileChart returns a chart without lines.
+func percentileChart(title, text string) *webpage.Chart {
+	c := &webpage.Chart{Title: title, Text: text, X: webpage.Axis{Label: "percentile"}, Y: latencyAxis}
+	for i, percentile := range chartPercentiles {
+		c.At = append(c.At, float64(i))
+		c.X.Names = append(c.X.Names, fmt.Sprint(percentile))
+	}
+	return c
+}
+
+// percentileLine returns a line with the highest of some tails at each percentile that they have.
+func percentileLine(name string, some ...tail) webpage.Line {
+	l := webpage.Line{Name: name, Values: make([]*float64, len(chartPercentiles))}
+	for i, percentile := range chartPercentiles {
+		us := 0.
+		for _, t := range some {
+			us = max(us, t.at(percentile))
+		}
+		if us > 0 {
+			l.Values[i] = &us
+		}
+	}
+	return l
 }
 
 // percentileCharts show how many messages took how long, at fixed rates.
 func percentileCharts(results []Result) (charts []*webpage.Chart) {
-	shares := []float64{10, 25, 50, 75, 90, 95, 99, 99.5, 99.9, 99.99, 99.999}
-	for _, some := range byRate(timed(results, func(r *Result) bool { return r.Rate > 0 || r.engine().pingPong })) {
-		c := &webpage.Chart{Title: "Latency", X: webpage.Axis{Label: "percent of the messages"}, Y: latencyAxis,
-			Text: "at the sender or at the other hosts, whichever is slower; " +
-				"of the first repetition, as far as its samples go"}
-		for i, share := range shares {
-			c.At, c.X.Names = append(c.At, float64(i)), append(c.X.Names, fmt.Sprint(share))
+	for _, runs := range byRate(timedRuns(results, func(r *Result) bool { return r.Rate > 0 || r.engine().pingPong })) {
+		if len(runs) == 1 && runs[0][0].hasOwnTails() { // The chart of its hosts and sizes says more.
+			continue
 		}
-		for _, r := range some {
-			l := webpage.Line{Name: r.label(), Values: make([]*float64, len(shares))}
-			for i, share := range shares {
-				if hasPercentile(r.latency.TotalCount(), share) {
-					ns := max(r.latency.ValueAtQuantile(share), cmp.Or(r.others, r.latency).ValueAtQuantile(share))
-					l.Values[i] = new(float64(ns) / 1e3)
-				}
-			}
-			c.Lines = append(c.Lines, l)
+		c := percentileChart("Latency by percentile",
+			"at the sender or at the other hosts, whichever is slower; of all rounds that reached their rate, as far as their samples go")
+		for _, rounds := range runs {
+			own, others := pool(rounds, atSenders), pool(rounds, atOthers)
+			messages := own.TotalCount()
+			c.Lines = append(c.Lines, percentileLine(rounds[0].label(), tail{ns: own, messages: messages}, tail{ns: others, messages: messages}))
 		}
 		charts = append(charts, c)
 	}
 	return charts
 }
 
+// chart shows the sizes, and as many of the hosts with the longest tails as it has further colours for.
+func (t *tailTable) chart() webpage.Chart {
+	c := percentileChart("Latency by percentile: "+t.title, "")
+	percentile := 99.
+	if bounds := t.rounds[0].Objective.bounds(); len(bounds) > 0 {
+		highest := bounds[len(bounds)-1]
+		percentile, c.Limit = highest.percentile, highest.us
+		c.Text = "the bound is that for the " + highest.name()
+	}
+	hosts, sizes := filter(t.tails, func(t tail) bool { return t.isHost() }), filter(t.tails, func(t tail) bool { return !t.isHost() })
+	if room := max(1, webpage.MaxLines-len(sizes)); len(hosts) > room {
+		slices.SortStableFunc(hosts, func(a, b tail) int { return cmp.Compare(b.at(percentile), a.at(percentile)) })
+		hosts = hosts[:room]
+		c.Title += ", the slowest hosts"
+	}
+	for _, own := range append(hosts, sizes...) {
+		c.Lines = append(c.Lines, percentileLine(own.name, own))
+	}
+	return *c
+}
+
+func (r *Result) hasTimeChart() bool {
+	return r.peaks != [worker.Parts]int64{} && (r.Rate > 0 || r.asked.disturbed())
+}
+
 // timeCharts show the latency in the course of runs in which something happened, with a chart for each kind of event.
 // Without such runs, a chart shows those with a rate.
 func timeCharts(results []Result) (charts []*webpage.Chart) {
-	events := map[string][]*Result{}
-	for _, r := range timed(results, func(r *Result) bool { return r.peaks != [worker.Parts]int64{} && (r.Rate > 0 || r.asked.disturbed()) }) {
-		events[r.asked.event()] = append(events[r.asked.event()], r)
+	events := map[string][][]*Result{}
+	for _, rounds := range timedRuns(results, (*Result).hasTimeChart) {
+		event := rounds[0].asked.event()
+		events[event] = append(events[event], rounds)
 	}
 	for _, event := range slices.Sorted(maps.Keys(events)) {
 		if event != "" || len(events) == 1 {
-			for _, some := range byRate(events[event]) {
-				charts = append(charts, timeChart(event, some))
+			for _, runs := range byRate(events[event]) {
+				charts = append(charts, timeChart(event, runs))
 			}
 		}
 	}
 	return charts
 }
 
-func timeChart(event string, some []*Result) *webpage.Chart {
+func timeChart(event string, runs [][]*Result) *webpage.Chart {
 	c := &webpage.Chart{Title: "Latency over time",
-		Text: "the highest at the sender in each hundredth of the measured time; of the first repetition",
+		Text: "the highest at the sender in each hundredth of the measured time, in any round",
 		X:    webpage.Axis{Label: "seconds"}, Y: latencyAxis}
+	duration := runs[0][0].asked.Duration
 	if event != "" {
-		t := worker.Schedule{End: int64(some[0].asked.Duration)}
+		t := worker.Schedule{End: int64(duration)}
 		c.Marks = []webpage.Mark{{At: float64(worker.FaultTime(&t)) / 1e9, Text: event}}
 	}
 	for i := range worker.Parts {
-		c.At = append(c.At, some[0].asked.Duration.Seconds()*float64(i)/worker.Parts)
+		c.At = append(c.At, duration.Seconds()*float64(i)/worker.Parts)
 	}
-	for _, r := range some {
-		l := webpage.Line{Name: r.label(), Values: make([]*float64, worker.Parts)}
-		for i, ns := range r.peaks {
+	for _, rounds := range runs {
+		l := webpage.Line{Name: rounds[0].label(), Values: make([]*float64, worker.Parts)}
+		for i := range l.Values {
+			var ns int64
+			for _, r := range rounds {
+				ns = max(ns, r.peaks[i])
+			}
 			if ns > 0 {
 				l.Values[i] = new(float64(ns) / 1e3)
 			}

@@ -43,7 +43,7 @@ func describeCheck(results []Result) string {
 	if !slices.ContainsFunc(right, func(r Result) bool { return !r.engine().service }) {
 		verb, noun = "applied", "commands"
 	}
-	text := fmt.Sprintf("Checked in %s: %s %s the same %s %s %s. None was lost, and none came twice.",
+	text := fmt.Sprintf("Checked in %s: %s %s the same %s %s %s. None is missing, and none came twice.",
 		runs, who, verb, grouped(float64(count)), noun, order)
 	if slices.ContainsFunc(right, func(r Result) bool { return r.Reads > 0 && r.hasGateway() }) {
 		text += " No read of an outside client missed a command that it had seen answered."

@@ -22,7 +22,7 @@ type Outputs struct {
 	Report    string // path of the file for the results as an HTML page; "" = none
 	CSV       string // path of the file for the results as CSV; "" = none
 	Benchstat string // path of the file for the results in the format of Go's benchmarks; "" = none
-	Hdr       string // directory that gets a file of latency percentiles for each run; "" = none
+	Hdr       string // directory that gets the latencies of each run, in the formats of HdrHistogram; "" = none
 	Record    string // directory in which a dated subdirectory is made for the results and their environment; "" = none
 
 	files []outputFile
@@ -43,9 +43,11 @@ func (o *Outputs) retire() (err error) {
 		paths = append(paths, o.JSON)
 	}
 	if o.Hdr != "" {
-		names, _ := fs.Glob(os.DirFS(o.Hdr), "[0-9][0-9][0-9]*_*.hgrm") // see eachHdr
-		for _, name := range names {
-			paths = append(paths, filepath.Join(o.Hdr, name))
+		for _, pattern := range hdrFiles {
+			names, _ := fs.Glob(os.DirFS(o.Hdr), pattern)
+			for _, name := range names {
+				paths = append(paths, filepath.Join(o.Hdr, name))
+			}
 		}
 	}
 	for _, path := range paths {

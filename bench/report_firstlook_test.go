@@ -45,7 +45,7 @@ func firstLookOn(t *testing.T, name string, cards ...Card) (results []Result) {
 		switch {
 		case s.engine().baseline:
 			r = resultOf(s, 123_456_789, 40)
-		case s.sealed():
+		case !s.sealed():
 			r = resultOf(s, 11_111_111, 90)
 		}
 		r.Version = "0.6.0+0123456789ab.dirty"
@@ -90,7 +90,7 @@ func TestFirstLookFitsOneScreenOnABusyMachine(t *testing.T) {
 		}
 		screen := strings.Join(strings.Fields(strings.Join(lines[max(0, len(lines)-24):], " ")), " ")
 		for _, want := range append(c.want,
-			"Stampede 0.6.0", "unencrypted encrypted socket limit", "64 bytes 12,345,678 11,111,111 123,456,789",
+			"Stampede 0.6.0", "encrypted unencrypted socket limit", "64 bytes 12,345,678 11,111,111 123,456,789",
 			"1,350 bytes 12,345,678 11,111,111 123,456,789", "80 µs 40 µs", "host 310 ms pause with the optional crash notice 4 ms",
 			"22.0 messages per datagram", "30.0 datagrams per system call when sending, 25.0",
 			"sendmmsg yes, recvmmsg yes, GSO yes, GRO no", "Checked in all 12 runs", "--wide has the other runs",

@@ -21,12 +21,17 @@ import (
 
 // writeJSON writes results as one array.
 func writeJSON(w io.Writer, results []Result) error {
-	if results == nil {
-		results = []Result{} // never null
+	type saved struct {
+		*Result
+		Page pageData `json:"page,omitzero"`
+	}
+	all := []saved{} // never null
+	for _, r := range pointers(results) {
+		all = append(all, saved{r, r.pageData()})
 	}
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
-	return e.Encode(results)
+	return e.Encode(all)
 }
 
 // writeBenchstat writes a line for every run that was right, in the format of Go's
@@ -93,6 +98,7 @@ var csvHead = []any{
 	"timed", "rate_not_reached", "others_p50_us", "others_p99_us", "clock_uncertainty_us",
 	"duration_s", "link_share_percent", "link_dropped_percent", "probe_p50_us", "variant", "not_in_effect", "setup",
 	"reads_p50_us", "reads_p99_us", "datagrams_per_send", "datagrams_per_receive", "probe_p99_us",
+	"seal", "mix", "p999_us", "wire_bytes_per_message",
 }
 
 // writeCSV writes a line for every run, under a line with the names of the columns, which are those in the JSON. A run that was
@@ -114,13 +120,14 @@ func writeCSV(w io.Writer, results []Result) error {
 			l.Count, r.RateNotReached, r.LatencyOthersUS.p50(), r.LatencyOthersUS.p99(), r.ClockUncertaintyUS,
 			r.DurationS, link.SharePercent, link.DroppedPercent, r.ProbeUS.p50(),
 			r.Variant, strings.Join(r.effectNotes(r.NotInEffect), " | "), r.Setup,
-			r.LatencyReadsUS.p50(), r.LatencyReadsUS.p99(), r.DatagramsPerSend, r.DatagramsPerReceive, r.ProbeUS.p99())...)
+			r.LatencyReadsUS.p50(), r.LatencyReadsUS.p99(), r.DatagramsPerSend, r.DatagramsPerReceive, r.ProbeUS.p99(),
+			r.Seal, r.Mix, l.P999, r.WireBytesPerMessage)...)
 	}
 	return t.WriteCSV(w)
 }
 
-// path names a run, whatever its repetition, with all settings that do not have
-// their defaults: Flood/engine=raw/hosts=3/….
+// path names a run, whatever its repetition, with all settings that differ from
+// plainScenario: Flood/engine=raw/hosts=3/….
 func (s Scenario) path() string {
 	kind := "Flood"
 	switch {
@@ -129,7 +136,7 @@ func (s Scenario) path() string {
 	case s.Rate > 0 || s.Load > 0 || s.engine().pingPong:
 		kind = "Latency"
 	}
-	path := fmt.Sprintf("%s/engine=%s/hosts=%d/senders=%d/size=%d/guarantee=%s", kind, s.Engine, s.Hosts, s.Senders, s.Size, s.Guarantee)
+	path := fmt.Sprintf("%s/engine=%s/hosts=%d/senders=%d/size=%s/guarantee=%s", kind, s.Engine, s.Hosts, s.Senders, s.sizes(), s.Guarantee)
 	if s.Load > 0 {
 		path += fmt.Sprintf("/load=%g", s.Load)
 		s.Rate = 0 // the rate differs between repetitions
@@ -149,31 +156,6 @@ func (s Scenario) path() string {
 		path += "/place=machines"
 	}
 	return path
-}
-
-// eachHdr calls write with a file name and the percentiles of every run that has a
-// latency, in µs and in HdrHistogram's text form. The name begins with the number of the run,
-// from 1.
-func eachHdr(results []Result, write func(name string, text []byte) error) error {
-	for i := range results {
-		r := &results[i]
-		if r.latency == nil {
-			continue
-		}
-		name := strings.NewReplacer("/", "_", "=", "-").Replace(r.asked.path())
-		if r.Repetition > 0 {
-			name += fmt.Sprintf("_run-%d", r.Repetition)
-		}
-		var text bytes.Buffer
-		const ticks = 5 // lines of percentiles that are printed for each halving of the distance to 100 %
-		if _, err := r.latency.PercentilesPrint(&text, ticks, 1e3); err != nil {
-			return err
-		}
-		if err := write(fmt.Sprintf("%03d_%s.hgrm", i+1, name), text.Bytes()); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // writeDetails writes an archive of result.json (see writeJSON) and hdr/ (see eachHdr), which

@@ -16,7 +16,10 @@ import (
 // writeReport writes the results as a page for people.
 func writeReport(w io.Writer, results []Result) error {
 	results = restored(results)
-	p := newPage()
+	p := newPage(presentCommand())
+	if len(results) > 0 && results[0].command != "" {
+		p = newPage(results[0].command, results[0].date)
+	}
 	faults := describeFaults(results)
 	p.Bad = faults != ""
 	p.Summary = cmp.Or(faults, describeCheck(results))
@@ -24,8 +27,14 @@ func writeReport(w io.Writer, results []Result) error {
 	if len(results) > 0 && results[0].firstLook {
 		title = (*Result).plainTitle
 	}
-	p.Warnings = caveats(results, title)
+	verdict, loss := judge(results), findLoss(results)
+	var omitted []string
+	if loss.isSevere() { // The summary has it.
+		omitted = append(omitted, aboutLoss)
+	}
+	p.Warnings = caveats(results, title, omitted...)
 	if len(results) > 0 {
+		p.Facts = append(p.Facts, webpage.Fact{Name: "encryption", Value: describeEncryption(scenariosOf(results))})
 		p.Warnings = slices.Concat(results[0].announced, p.Warnings)
 		p.Facts = append(p.Facts, hostFacts(results)...)
 		for _, text := range results[0].missing {
@@ -38,6 +47,13 @@ func writeReport(w io.Writer, results []Result) error {
 			c.addTo(&p)
 		}
 	}
+	switch {
+	case verdict.lines != nil:
+		lead(&p, strings.Join(verdict.lines, "\n"), verdict.failed)
+	case loss.isSevere():
+		lead(&p, loss.sentence(), true)
+	}
+	p.Sections = appendTails(p.Sections, results, (*Result).hasOwnTails)
 	for _, text := range setups(results) {
 		p.Facts = append(p.Facts, webpage.Fact{Name: "setup", Value: text})
 	}
@@ -46,7 +62,7 @@ func writeReport(w io.Writer, results []Result) error {
 	}
 	p.Sections = append(p.Sections, variantSections(results)...)
 	if all := sweeps(results); all != nil {
-		t := webpage.Table{Head: []string{"engine", "of all senders together (lowest … highest repetition)", "at any latency"}}
+		t := webpage.Table{Head: []string{"engine", "of all senders together (lowest … highest repetition)", aboutPeak}}
 		for _, s := range all {
 			t.Rows = append(t.Rows, pageCells([]string{s[0].seriesLabel(), s.describeKnee(), s.describePeak()}))
 		}
@@ -55,15 +71,33 @@ func writeReport(w io.Writer, results []Result) error {
 	for _, suite := range groupBy(results, func(r Result) string { return r.Suite }) {
 		p.Sections = append(p.Sections, sectionOf(suite))
 	}
+	p.Sections = appendTails(p.Sections, results, func(r *Result) bool {
+		return !r.hasOwnTails() && r.Rate > 0 && !r.Echo && (r.P99BoundUS == 0 || r.Knee)
+	})
 	return p.Write(w)
 }
 
-func newPage() webpage.Page {
-	return webpage.Page{Title: "Stampede benchmark", Facts: []webpage.Fact{
-		{Name: "command", Value: printable.Command()},
-		{Name: "date", Value: time.Now().Format("2006-01-02 15:04 MST")},
-	}}
+// presentCommand returns the command line of this program, and the time.
+func presentCommand() (command, date string) {
+	return printable.Command(), time.Now().Format("2006-01-02 15:04 MST")
 }
+
+func newPage(command, date string) webpage.Page {
+	return webpage.Page{Title: "Stampede benchmark", Facts: []webpage.Fact{{Name: "command", Value: command}, {Name: "date", Value: date}}}
+}
+
+// lead puts a verdict at the top of a page. A passed check of the order moves from there to the facts.
+func lead(p *webpage.Page, verdict string, bad bool) {
+	if !p.Bad && p.Summary != "" {
+		p.Facts = append(p.Facts, webpage.Fact{Name: "order", Value: p.Summary})
+		p.Summary = ""
+	}
+	p.Bad = p.Bad || bad
+	p.Summary = strings.TrimSpace(verdict + "\n" + p.Summary)
+}
+
+// verdictShade is the shade of a cell with a clear verdict.
+const verdictShade = 0.35
 
 // describeFaults counts the runs that were wrong and those that failed, and gives their reasons. It returns "" if there are none.
 func describeFaults(results []Result) string {
@@ -90,12 +124,7 @@ func pageCells[T any](values []T) (cells []webpage.Cell) {
 
 func (c *comparison) addTo(p *webpage.Page) {
 	if err := c.err(); err != nil {
-		if !p.Bad && p.Summary != "" { // the summary will be red, so a passed order check moves to the facts
-			p.Facts = append(p.Facts, webpage.Fact{Name: "order", Value: p.Summary})
-			p.Summary = ""
-		}
-		p.Bad = true
-		p.Summary = strings.TrimSpace(err.Error() + "\n" + p.Summary)
+		lead(p, err.Error(), true)
 	}
 	t := webpage.Table{Head: comparisonHead}
 	for _, r := range c.rows {
@@ -144,6 +173,12 @@ func sectionOf(results []Result) webpage.Section {
 	if !repeated {
 		columns = filter(columns, func(c column) bool { return c.head != rateRange.head && c.head != maxGap.head })
 	}
+	if !slices.ContainsFunc(rows, func(r row) bool { return r.Guarantee != Default().Guarantee && r.Guarantee != none }) {
+		columns = filter(columns, func(c column) bool { return c.head != "guarantee" }) // The page is short of width.
+	}
+	at := slices.IndexFunc(columns, func(c column) bool { return c.head == p99.head })
+	columns = slices.Insert(columns, at+1, briefP999)
+	columns = slices.Insert(columns, len(columns)-1, figure("CPU", 0, span, func(r *row) float64 { return r.CPUNsPerDelivery / 1e3 }))
 	withUnits := map[string]column{p50.head: briefP50, p99.head: briefP99, maxColumn.head: briefMax}
 	for i, c := range columns {
 		if readable, ok := withUnits[c.head]; ok {
@@ -164,7 +199,7 @@ func sectionOf(results []Result) webpage.Section {
 			t.Rows = append(t.Rows, pageCells(cells))
 		}
 	}
-	t.Text += ". " + whatIsTimed(runs)
+	t.Text += ". " + whatIsTimed(runs) + " CPU is the processor time of one delivery."
 	s.Tables = append(s.Tables, t)
 	notes := webpage.Table{Title: "Notes", Head: []string{"run", "note"}}
 	for _, r := range rows {

@@ -36,7 +36,7 @@ func TestReport(t *testing.T) {
 	if err := writeReport(&page, results); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"Checked in all 5 runs: ", "<dt>date</dt>", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency</h3>", "<h3>Latency over time</h3>"} {
+	for _, want := range []string{"Checked in all 5 runs: ", "<dt>date</dt>", "<h2>flood</h2>", "<h3>Throughput</h3>", "<h2>latency</h2>", "<h3>Latency by percentile</h3>", "<h3>Latency over time</h3>"} {
 		if strings.Count(page.String(), want) != 1 {
 			t.Errorf("%q is not there once", want)
 		}
@@ -87,7 +87,7 @@ func TestTimeCharts(t *testing.T) {
 		s := Default()
 		change(&s)
 		r := newResult(&s, Environment{})
-		r.latency, r.peaks[0] = worker.NewHistogram(), 1
+		r.LatencyUS, r.peaks[0] = oneSecond(), 1
 		results = append(results, r)
 	}
 	got := ""

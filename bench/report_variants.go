@@ -41,6 +41,9 @@ func (c *contrast) notes() (notes []string) {
 		if v.why != "" {
 			notes = append(notes, v.name+": "+v.why+".")
 		}
+		if v.figure == wireFigure && v.ratio > 0.95 && v.runs[0].compresses() && !c.variants[c.reference].runs[0].compresses() {
+			notes = append(notes, v.name+" saves next to nothing on the wire, so its other figures show only what trying costs.")
+		}
 	}
 	if c.reference > 0 {
 		notes = append(notes, c.variants[c.reference].name+" takes the place of the first variant.")
@@ -78,8 +81,9 @@ func variantSections(results []Result) []webpage.Section {
 		}
 		for _, v := range c.variants {
 			cells := pageCells(v.cells())
-			if worse := v.verdict == slower || v.verdict == moreCPU; worse || v.verdict == faster || v.verdict == lessCPU {
-				cells[len(cells)-1] = webpage.Cell{Text: v.verdict, Shade: 0.35, Bad: worse}
+			worse := slices.Contains([]string{slower, moreCPU, moreBytes}, v.verdict)
+			if worse || slices.Contains([]string{faster, lessCPU, fewerBytes}, v.verdict) {
+				cells[len(cells)-1] = webpage.Cell{Text: v.verdict, Shade: verdictShade, Bad: worse}
 			}
 			t.Rows = append(t.Rows, cells)
 		}
@@ -93,7 +97,7 @@ func variantSections(results []Result) []webpage.Section {
 
 func (c *contrast) chart() webpage.Chart {
 	first := &c.variants[c.reference]
-	chart := webpage.Chart{Title: c.run, X: webpage.Axis{Label: "round"}, Y: webpage.Axis{Label: first.figure, Microseconds: !first.isRate}}
+	chart := webpage.Chart{Title: c.run, X: webpage.Axis{Label: "round"}, Y: webpage.Axis{Label: first.figure, Microseconds: !first.isRate && first.figure != wireFigure}}
 	for i, round := range first.rounds {
 		chart.At = append(chart.At, float64(i))
 		chart.X.Names = append(chart.X.Names, strconv.Itoa(round))

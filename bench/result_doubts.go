@@ -18,13 +18,23 @@ func (l *Latency) count() int64     { return cmp.Or(l, &Latency{}).Count }
 func (l *Latency) p50() float64     { return cmp.Or(l, &Latency{}).P50 }
 func (l *Latency) longest() float64 { return cmp.Or(l, &Latency{}).Max }
 
-// p99 returns 0 if the samples are too few.
+// p99 and p999 return 0 if the samples are too few.
 func (l *Latency) p99() float64 {
 	if !hasPercentile(l.count(), 99) {
 		return 0
 	}
 	return l.P99
 }
+
+func (l *Latency) p999() float64 {
+	if !hasPercentile(l.count(), 99.9) {
+		return 0
+	}
+	return l.P999
+}
+
+func atSenders(r *Result) *Latency { return r.LatencyUS }
+func atOthers(r *Result) *Latency  { return r.LatencyOthersUS }
 
 // slower returns a percentile at the sender or at the other hosts, whichever is higher.
 func (r *Result) slower(percentile func(*Latency) float64) float64 {
@@ -87,7 +97,12 @@ func (r *Result) limitedByBuffer() bool {
 	if r.Link != nil {
 		share = r.Link.SharePercent
 	}
-	return len(r.smallBuffers) > 0 && r.windowWait > (r.asked.Warmup+r.asked.Duration)/4 && share < fullLinkPercent && !r.disturbed()
+	return len(r.smallBuffers()) > 0 && r.windowWait > (r.asked.Warmup+r.asked.Duration)/4 && share < fullLinkPercent && !r.disturbed()
+}
+
+// smallBuffers returns the hosts whose receive buffer reduces the window.
+func (r *Result) smallBuffers() []HostResult {
+	return filter(r.PerHost, func(h HostResult) bool { return h.SmallBuffer })
 }
 
 // diskP99 returns the p99 in µs of the writes at the slowest replica of the fastest majority, or 0.
@@ -122,15 +137,21 @@ func (r *Result) mostPaused() (most HostResult) {
 	return most
 }
 
-// pausesExplainTail reports whether the hosts paused long and often enough to cause a p99 far above the median.
+// pausesExplainTail reports whether the hosts paused long and often enough to cause a p99 far above the median, and
+// lost datagrams cannot be its cause.
+//
+// A pause delays a message by the p99 only if it goes on for that long after the message was due. Such parts of pauses
+// must cover 1 % of the time. A pause is measured too short by the rest of the sleep in which it began, so half of each
+// limit is enough.
 func (r *Result) pausesExplainTail() bool {
-	total, p99 := 0., r.slower((*Latency).p99)
+	p99 := r.slower((*Latency).p99)
+	coveredMS := 0.
 	for _, h := range r.PerHost {
-		total += h.PausedMS / 1e3
+		if delayMS := p99 / 2 / 1e3; h.LongestPauseMS > delayMS {
+			coveredMS += h.PausedMS * (1 - delayMS/h.LongestPauseMS)
+		}
 	}
-	// A pause is measured too short by the rest of the sleep in which it began, so half of each limit is enough.
-	return !r.RateNotReached && p99 > 3*r.slower((*Latency).p50) &&
-		r.mostPaused().LongestPauseMS*1e3 >= p99/2 && total >= r.DurationS/200
+	return !r.RateNotReached && p99 > 3*r.slower((*Latency).p50) && coveredMS/1e3 >= r.DurationS/200 && !r.hasLostDatagrams()
 }
 
 // addStarved names the hosts that lacked far more CPU time than most, which the average of all would hide.

@@ -32,7 +32,7 @@ func (r *Result) findIgnored() {
 		r.noEffectIf(s.ignores(flag, value), flag, "this kind of run does not have it")
 	}
 	r.noEffectIf(s.varies("wait") && s.Via == "poll", "wait", "a program that polls never waits")
-	r.noEffectIf(s.ZeroCopy && s.Size < batch.DefaultMinLendBytes, "zero-copy",
+	r.noEffectIf(s.ZeroCopy && s.largest() < batch.DefaultMinLendBytes, "zero-copy",
 		fmt.Sprintf("messages below %d bytes are copied", batch.DefaultMinLendBytes))
 	r.noEffectIf(s.ZeroCopy && s.Compress != "off", "zero-copy", "compressed messages are copied")
 }
@@ -46,7 +46,7 @@ func (s *Scenario) ignores(flag, value string) bool {
 		}
 		return s
 	}
-	usual := Default()
+	usual := plainScenario()
 	usual.Engine = s.Engine
 	usual.Echo = s.Echo
 	wanted := usual
@@ -66,7 +66,7 @@ func (r *Result) findUnavailable(host *worker.State) {
 	r.noEffectIf(s.BusyPoll > 0 && host.BusyPoll != "on", "busy-poll", "a host has "+host.BusyPoll)
 	r.noEffectIf(s.Batch > 0 && host.Batch != s.Batch, "receive-batch", fmt.Sprint("a host has ", host.Batch))
 	r.noEffectIf(s.Batch > 0 && s.Socket == "ring" && host.Fallback == "", "receive-batch", "a ring needs no system call to receive")
-	r.noEffectIf(s.InParts && s.Size < host.Datagram/2, "in-parts", "such short messages have one part")
+	r.noEffectIf(s.InParts && s.largest() < host.Datagram/2, "in-parts", "such short messages have one part")
 	granted := host.Buffer
 	if runtime.GOOS == "linux" {
 		granted /= 2 // Linux reports twice what it has granted; see socket(7)

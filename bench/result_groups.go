@@ -14,9 +14,9 @@ type deliveries struct {
 	sent    []uint64 // number of messages of each sender; worker.Unknown for one that was killed
 }
 
-// newDeliveries returns empty deliveries for each group of a run.
+// newDeliveries returns empty deliveries for each group of a run, or only one if a single handle receives all groups.
 func newDeliveries(s *Scenario) []deliveries {
-	groups := make([]deliveries, s.groups())
+	groups := make([]deliveries, s.handles())
 	for i := range groups {
 		groups[i].sent = slices.Repeat([]uint64{worker.Unknown}, s.Senders)
 	}

@@ -12,6 +12,8 @@ func (r *Result) subject() Scenario {
 	if s.Repetition = 0; s.Load > 0 {
 		s.Rate = 0 // each repetition has another
 	}
+	// Saved results have only the values that were in effect, which can differ between rounds. Names tell the requested ones apart.
+	s.GSO, s.GRO, s.Wait, s.Socket = "", "", "", ""
 	return s
 }
 
@@ -53,18 +55,21 @@ func (w *row) takeMedians() {
 		return r.GapMS
 	})
 	r.JoinS = median(func(r *Result) float64 { return r.JoinS })
+	r.CPUNsPerDelivery = median(func(r *Result) float64 { return r.CPUNsPerDelivery })
+	r.WireBytesPerMessage = median(func(r *Result) float64 { return r.WireBytesPerMessage })
 	r.IdleCPUPercent = median(func(r *Result) float64 { return r.IdleCPUPercent })
 	r.IdleDatagramsPerS = median(func(r *Result) float64 { return r.IdleDatagramsPerS })
 	latency := func(of func(*Result) *Latency) *Latency {
 		return &Latency{
 			P50:   median(func(r *Result) float64 { return of(r).p50() }),
 			P99:   median(func(r *Result) float64 { return of(r).p99() }),
+			P999:  median(func(r *Result) float64 { return of(r).p999() }),
 			Max:   median(func(r *Result) float64 { return of(r).longest() }),
 			Count: int64(median(func(r *Result) float64 { return float64(of(r).count()) })),
 		}
 	}
-	r.LatencyUS = latency(func(r *Result) *Latency { return r.LatencyUS })
-	r.LatencyOthersUS = latency(func(r *Result) *Latency { return r.LatencyOthersUS })
+	r.LatencyUS = latency(atSenders)
+	r.LatencyOthersUS = latency(atOthers)
 	r.LatencyReadsUS = latency(func(r *Result) *Latency { return r.LatencyReadsUS })
 	_, _, r.ClockUncertaintyUS = spread(right, func(r *Result) float64 { return r.ClockUncertaintyUS })
 	r.OfferedPerS = median(func(r *Result) float64 { return r.OfferedPerS })

@@ -33,6 +33,8 @@ const (
 	slower      = "slower"
 	lessCPU     = "less CPU"
 	moreCPU     = "more CPU"
+	fewerBytes  = "fewer bytes"
+	moreBytes   = "more bytes"
 	similar     = "similar" // any difference is at most the factor similarWithin
 	unsure      = "unsure"  // there may be no difference, or a large one
 	differs     = "differs" // significantly, but the runs did not alternate, so the cause is not known
@@ -49,6 +51,9 @@ func similarOrUnsure(low, high float64) string {
 	}
 	return unsure
 }
+
+// maxSpread is the ratio between the ends of a confidence interval that includes 1 beyond which it tells nothing.
+const maxSpread = 10
 
 // minRounds is the fewest rounds from which the noise is estimated.
 const minRounds = 3
@@ -156,8 +161,15 @@ func (v *variant) compareWith(reference *variant, risk float64) {
 	}
 	v.low, v.high = math.Exp(mean.Lo), math.Exp(mean.Hi)
 	switch {
+	case v.low <= 1 && v.high >= 1 && v.high > maxSpread*v.low:
+		v.verdict = fewRounds
+		v.low, v.high = 0, 0
 	case v.low <= 1 && v.high >= 1:
 		v.verdict = similarOrUnsure(v.low, v.high)
+	case v.figure == wireFigure && v.ratio < 1:
+		v.verdict = fewerBytes
+	case v.figure == wireFigure:
+		v.verdict = moreBytes
 	case v.figure == cpuFigure && v.ratio < 1:
 		v.verdict = lessCPU
 	case v.figure == cpuFigure:

@@ -228,3 +228,18 @@ func TestRoundsOfVariantsAreOneLineOfProgress(t *testing.T) {
 		t.Errorf("%q", &out)
 	}
 }
+
+func TestCompressionIsJudgedByTheBytesOnTheWire(t *testing.T) {
+	var results []Result
+	for _, s := range planOfLists(t, "compress=off,s2,zstd", tenRounds).Runs {
+		r := resultOf(s, 1000, 0)
+		r.WireBytesPerMessage = map[string]float64{"off": 8000, "s2": 8000, "zstd": 2000}[s.Compress] + float64(len(results)%2)
+		results = append(results, r)
+	}
+	var out strings.Builder
+	writeVariants(&out, results)
+	text := strings.Join(strings.Fields(out.String()), " ")
+	if !strings.Contains(text, "0.25 fewer bytes compress=s2 saves next to nothing") || strings.Contains(text, "zstd saves") {
+		t.Error(out.String())
+	}
+}

@@ -276,7 +276,7 @@ func (c *cluster) complete(ctx context.Context, t *worker.Schedule, stalled time
 		stalled = max(time.Minute, s.recoveryTime())
 	}
 	if s := c.scenario; s.LinkRate > 0 { // a single long message may need that much
-		stalled += time.Duration(float64(s.Size*s.Senders) * 8e3 / s.capacity(!s.multicast()))
+		stalled += time.Duration(float64(s.largest()*s.Senders) * 8e3 / s.capacity(!s.multicast()))
 	}
 	// Plain sockets are ready without hearing each other, so a fault of the network stops them only now.
 	mayBeCutOff := c.networkFault != "" && c.scenario.engine().baseline
@@ -325,8 +325,8 @@ func (c *cluster) collect(ctx context.Context) ([][]*worker.Outcome, error) {
 			if n := len(client.Order.Senders); n != c.scenario.Senders && !hidesOrder {
 				return nil, fmt.Errorf("%s: an outcome of %d senders, not %d", w.Name(), n, c.scenario.Senders)
 			}
-			if client.Group < 0 || client.Group >= c.scenario.groups() {
-				return nil, fmt.Errorf("%s: an outcome of group %d, but the run has %d", w.Name(), client.Group+1, c.scenario.groups())
+			if client.Group < 0 || client.Group >= c.scenario.handles() {
+				return nil, fmt.Errorf("%s: an outcome of group %d, but the run has %d", w.Name(), client.Group+1, c.scenario.handles())
 			}
 		}
 		hosts[w.host-1] = append(hosts[w.host-1], w.outcome)

@@ -31,7 +31,7 @@ func (p *progress) show(s *Scenario, seconds, rate float64) {
 	if p.step != "" || !p.live && seconds < brief {
 		return
 	}
-	figures := fmt.Sprintf(" %d B %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",
-		s.Size, s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
+	figures := fmt.Sprintf(" %s %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",
+		bytesOf(s), s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
 	p.Say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), s.Name) + figures)
 }

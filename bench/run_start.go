@@ -72,8 +72,8 @@ func (b *bench) startAll(ctx context.Context, c *cluster, assignments []worker.A
 					return err
 				}
 			}
-			for range c.scenario.processes(&a) {
-				command, input, err := b.command(c.scenario, &a, assignments, where)
+			for process := range c.scenario.processes(&a) {
+				command, input, err := b.command(c.scenario, &a, process, assignments, where)
 				if err != nil {
 					return err
 				}
@@ -124,18 +124,18 @@ func (b *bench) worker(where *site) []string {
 	return command
 }
 
-// processes returns the number of workers that have an assignment. Only clients in C are processes of their own.
+// processes returns the number of workers that have an assignment. Only in C is each handle a process of its own.
 func (s *Scenario) processes(a *worker.Assignment) int {
 	library, _ := s.library()
 	if a.Daemon || a.IsStranger() || library == "" || library == consensus {
 		return 1
 	}
-	return s.clients()
+	return s.clients() * s.handles()
 }
 
-// command returns the command of a worker, and what it reads first. Clients in C (client.c) have their assignment in
+// command returns the command of one of the processes of a host, and what it reads first. Clients in C (client.c) have their assignment in
 // the command, and read what messages are filled with.
-func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignment, where *site) (command []string, input []byte, err error) {
+func (b *bench) command(s *Scenario, a *worker.Assignment, process int, all []worker.Assignment, where *site) (command []string, input []byte, err error) {
 	library, _ := s.library()
 	isOwn := a.Daemon || a.IsStranger() || library == ""
 	if isOwn {
@@ -158,9 +158,16 @@ func (b *bench) command(s *Scenario, a *worker.Assignment, all []worker.Assignme
 	case viaLibevsRing:
 		extended, ring = 0, "1"
 	}
-	contents := worker.NewContents(s.Size, a.Plan.Filler, a.Plan.Compress)
+	contents := worker.NewContents(s.largest(), a.Plan.Filler, a.Plan.Compress)
 	guarantee := int(a.Plan.Guarantee - evs.Unordered)
-	for _, n := range []int{a.Host, s.Hosts, s.Senders, s.clients(), s.Size, guarantee, extended, contents.Period()} {
+	numbers := []int{
+		a.Host, s.Hosts, s.Senders, s.clients(), s.Size, guarantee, extended, contents.Period(),
+		s.groups(), s.handles(), process % s.handles(),
+	}
+	for _, m := range a.Plan.Mix {
+		numbers = append(numbers, m.Bytes, m.Weight)
+	}
+	for _, n := range numbers {
 		command = append(command, strconv.Itoa(n))
 	}
 	if library == cclient.EVS {

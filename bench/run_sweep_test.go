@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"stampede/bench/internal/worker"
@@ -21,13 +22,20 @@ func modelled(p *Plan, capacity float64) (results []Result) {
 			p99 := 1000 / max(0.001, 1-s.Rate/capacity)
 			r := resultOf(s, min(s.Rate, capacity)*float64(s.Senders), p99/5)
 			r.LatencyUS.P99, r.P99BoundUS, r.OfferedPerS, r.RateNotReached = p99, p.boundOf(&s), s.offered(), s.Rate > capacity
-			r.latency, r.peaks[0] = worker.NewHistogram(), 1000
-			worker.Bars{{1e9, 1000}}.AddTo(r.latency)
+			r.LatencyUS.Histogram, r.peaks[0] = oneSecond().Histogram, 1000
 			results = append(results, r)
 		}
 	}
 	markKnees(results)
 	return results
+}
+
+var oneSecond = sync.OnceValue(func() *Latency { return latencyOf(worker.Bars{{1e9, 1000}}) })
+
+func latencyOf(bars worker.Bars) *Latency {
+	h := worker.NewHistogram()
+	bars.AddTo(h)
+	return distribution(h)
 }
 
 func loadPlan(t *testing.T, repeat int) *Plan {
@@ -47,9 +55,9 @@ func TestSuiteLoadFindsTheKnee(t *testing.T) {
 		}
 	}
 	for capacity, want := range map[float64]string{
-		1: "messages at none of the rates", 1e9: "at least 24,576,000 messages/s",
-		5100: "13,500 messages/s\n    at any latency: 15,300/s\n  stampede 64 B: 4,500 round trips/s\n" +
-			"    at any latency: 5,100/s\n  replica 64 B senders=1 clients=256: 4,500 commands/s",
+		1: "no rate of messages met the bound", 1e9: "at least 24,576,000 messages/s",
+		5100: "13,500 messages/s\n    most delivered, even in overload: 15,300/s\n  stampede 64 B: 4,500 round trips/s\n" +
+			"    most delivered, even in overload: 5,100/s\n  replica 64 B senders=1 clients=256: 4,500 commands/s",
 	} {
 		var b strings.Builder
 		if writeKnees(&b, modelled(loadPlan(t, 2), capacity)); !strings.Contains(b.String(), want) {

@@ -84,7 +84,7 @@ func wantPlausible(t *testing.T, s *Scenario, r *Result) {
 		sent += h.Sent
 	}
 	for _, h := range r.PerHost {
-		if want := sent - uint64(s.Senders*s.groups()); h.Delivered != want || want == 0 { // but for the markers
+		if want := sent - uint64(s.Senders*s.handles()); h.Delivered != want || want == 0 { // but for the markers
 			t.Errorf("host %d delivered %d of %d", h.Host, h.Delivered, want)
 		}
 		if h.DeliveredPerS < r.DeliveredPerS {
@@ -286,7 +286,7 @@ func wantWrong(t *testing.T, r Result, lost, duplicates uint64, fine bool) {
 	if !fine && lost == 0 && r.OrderOK {
 		t.Error("the order is called right")
 	}
-	if !fine && (r.DeliveredPerS != 0 || r.MBPerS != 0 || r.CPUNsPerDelivery != 0 || r.LatencyUS != nil || r.latency != nil || r.PerHost[0].DeliveredPerS != 0) {
+	if !fine && (r.DeliveredPerS != 0 || r.MBPerS != 0 || r.CPUNsPerDelivery != 0 || r.LatencyUS != nil || r.PerHost[0].LatencyUS != nil || r.PerHost[0].DeliveredPerS != 0) {
 		t.Errorf("it has figures: %+v", r)
 	}
 }

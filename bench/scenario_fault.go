@@ -24,7 +24,7 @@ func (s *Scenario) validateFault(refuse func(bool, string, ...any)) {
 	shortest := cmp.Or(s.engine().minDetect, minDetect)
 	refuse(s.Detect != 0 && (s.Detect < shortest || s.Detect > maxDetect),
 		"detect %v is not within %v to %v for the engine %s", s.Detect, shortest, maxDetect, s.Engine)
-	refuse(s.changesKey() && !s.sealed(), "new-key on with seal off: without a key there is nothing to change; add --seal on")
+	refuse(s.changesKey() && !s.sealed(), "new-key on with seal off: without a key there is nothing to change")
 	refuse(s.changesKey() && s.Duration < minAfterKill, "new-key on with a duration of %v: it takes %v to see what follows", s.Duration, minAfterKill)
 	refuse(s.changesKey() && daemon, "new-key on with via %s: the processor is measured, not a daemon", s.Via)
 	refuse(kill && daemon, "kill %s with via %s: the processor is measured, not a daemon", s.Kill, s.Via)

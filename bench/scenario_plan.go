@@ -17,7 +17,7 @@ func (s *Scenario) compileWorkload() worker.Workload {
 	w := worker.Workload{
 		Subject: s.engine().subject, Engine: s.Engine,
 		Senders: s.Senders, Clients: s.clients(), Groups: s.groups(), Goroutines: s.Goroutines, Size: s.Size, Rate: s.Rate,
-		Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
+		Mix: s.mix(), OneHandle: s.OneHandle, Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
 		InParts: s.InParts, ZeroCopy: s.ZeroCopy, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
 		Stream: s.Stream, Gateway: s.hasGateway(), InFlight: s.InFlight, Queries: s.Queries, StateMB: s.Join + s.State,
 		ReadPercent: s.Reads, CallTimeout: s.CallTimeout,

@@ -103,15 +103,15 @@ var Suites = []namedSuite{
 		"size=64 rate=100,1000 engine=stampede,roundtrip,corosync-udp,corosync-knet",
 	}},
 	{overviewSuite, "the main figures: floods in the clear, encrypted, with cut trains and with loss, latency, and services, beside their peers", []string{
-		"size=64,1350,8000,60000 engine=stampede,raw,corosync-knet",
-		"size=64,8000 engine=stampede-cpg",
+		"seal=off size=64,1350,8000,60000 engine=stampede,raw,corosync-knet",
+		"seal=off size=64,8000 engine=stampede-cpg",
 		"size=64,1350 seal=on engine=stampede,corosync-knet",
 		"size=64,1350 cut=true seal=off,on",
-		"size=64,1350 loss=1,5",
-		"size=64 rate=100,1000 engine=stampede,roundtrip,corosync-knet",
-		"size=64 rate=1000 engine=stampede-cpg",
-		"size=64 rate=100,1000 guarantee=safe",
-		"size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,raft-packed,etcd",
+		"seal=off size=64,1350 loss=1,5",
+		"seal=off size=64 rate=100,1000 engine=stampede,roundtrip,corosync-knet",
+		"seal=off size=64 rate=1000 engine=stampede-cpg",
+		"seal=off size=64 rate=100,1000 guarantee=safe",
+		"seal=off size=64 senders=1 clients=1,64,1000 engine=replica-memory,replica,raft,raft-packed,etcd",
 	}},
 	{"cpg", "one program for libcpg, on Stampede and on Corosync", []string{
 		"size=64,8000 engine=stampede-cpg,corosync-knet",
@@ -130,7 +130,7 @@ var firstLookLines = []string{
 	"size=64 rate=1000 kill=sequencer crash-notice=true detect=3s",
 	"size=64 rate=1000 via=poll echo=true engine=roundtrip",
 	"size=1350 engine=raw",
-	"size=64,1350 seal=on",
+	"size=64,1350 seal=off",
 	"size=64 rate=1000 kill=sequencer",
 }
 
@@ -187,7 +187,7 @@ type Request struct {
 	Repeat  int      // number of times that each run is made
 	Smoke   bool     // whether to make only a few very short runs, as a smoke test
 
-	// FirstLook adds runs on plain sockets, encrypted runs and failovers to the suite quick, and replaces the narrow table
+	// FirstLook adds runs on plain sockets, unencrypted runs and failovers to the suite quick, and replaces the narrow table
 	// with one screen for a newcomer. It has no effect with other suites, other engines than stampede, or lists.
 	FirstLook bool
 
@@ -195,7 +195,8 @@ type Request struct {
 	Lists []List
 	Sizes []int
 	Rates []float64
-	Bound time.Duration // p99 below which a rate of a sweep counts; 0 = DefaultBound
+
+	Objective Objective // what the runs with a rate must meet, or Run returns an error
 
 	Given func(flag string) bool // reports whether the user gave a flag; a suite that sets the same flag is then refused
 
@@ -209,7 +210,7 @@ type Plan struct {
 	Runs    []Scenario
 	LeftOut []string // lines that say how many runs were left out as impossible, and why
 
-	bound              time.Duration
+	objective          Objective
 	smoke, ratesListed bool
 	firstLook          bool
 }
@@ -234,7 +235,7 @@ func (q *Request) Plan() (*Plan, error) {
 			q.Repeat, grouped(n), grouped(maxResults))
 	}
 	workloads, variants := q.lists()
-	p := &Plan{Base: q.Base.withSenders(), bound: q.Bound, smoke: q.Smoke, ratesListed: hasAxis(workloads, "rate")}
+	p := &Plan{Base: q.Base.withSenders(), objective: q.Objective, smoke: q.Smoke, ratesListed: hasAxis(workloads, "rate")}
 	p.firstLook = q.FirstLook && len(suites) == 1 && suites[0].Name == Suites[0].Name &&
 		slices.Equal(q.Engines, []string{Default().Engine}) && len(workloads)+len(variants) == 0
 	var refused []error
@@ -265,6 +266,9 @@ func (q *Request) Plan() (*Plan, error) {
 			return nil, err
 		}
 	}
+	if err := p.checkObjective(); err != nil {
+		return nil, err
+	}
 	return p, nil
 }
 
@@ -278,11 +282,15 @@ func (q *Request) suites() (suites []namedSuite, err error) {
 		if err != nil {
 			return nil, err
 		}
+		// Beside other suites, one that sets the encryption itself must not keep the user from setting it for those.
+		given := func(flag string) bool {
+			return q.given(flag) && (flag != "seal" || len(q.Suites)+len(found) == 2 || q.hasList(flag))
+		}
 		for _, s := range found {
 			if slices.ContainsFunc(suites, func(o namedSuite) bool { return o.Name == s.Name }) {
 				return nil, fmt.Errorf("suite %s is named twice", s.Name)
 			}
-			if err := s.conflict(q.given); err != nil && s.Name != loadSuite {
+			if err := s.conflict(given); err != nil && s.Name != loadSuite {
 				return nil, err
 			}
 			suites = append(suites, s)
@@ -349,7 +357,11 @@ func (q *Request) validateBase() error {
 
 // given reports whether the user has chosen a setting.
 func (q *Request) given(flag string) bool {
-	return q.Given != nil && q.Given(flag) || slices.ContainsFunc(q.Lists, func(l List) bool { return l.Flag == flag })
+	return q.Given != nil && q.Given(flag) || q.hasList(flag)
+}
+
+func (q *Request) hasList(flag string) bool {
+	return slices.ContainsFunc(q.Lists, func(l List) bool { return l.Flag == flag })
 }
 
 // conflict returns an error if a flag was given that the suite sets itself.
@@ -372,6 +384,9 @@ func (q *Request) runs(suite *namedSuite) (runs []Scenario, refused []error) {
 	}
 	seen := map[Scenario]bool{}
 	for _, line := range suite.Lines {
+		if strings.Contains(line, "check=") && !q.given("seal") { // Only unencrypted datagrams have a CRC.
+			line = "seal=off " + line
+		}
 		for _, s := range expand(line) {
 			if q.Smoke {
 				s.Warmup, s.Duration = 20*time.Millisecond, 100*time.Millisecond
@@ -457,7 +472,7 @@ func (q *Request) combine(axes []axis) (runs []Scenario) {
 					panic(fmt.Sprintf("bench: a line of a suite: %v", err))
 				}
 				detail := ""
-				if !slices.Contains(visible, a.flag) && (a.varies || d != before) {
+				if !slices.Contains(visible, a.flag) && (a.varies || d != before || a.flag == "seal") {
 					detail = " " + a.label(i)
 				}
 				d.details += detail
@@ -534,6 +549,9 @@ func (s Scenario) normal() Scenario {
 	}
 	if s.Goroutines == 1 {
 		s.Goroutines = 0
+	}
+	if s.engine().unencrypted {
+		s.Seal = "off"
 	}
 	if e := s.engine(); e.normalize != nil {
 		e.normalize(&s)

@@ -44,6 +44,10 @@ var offIsZero = []string{"busy-poll", "rate", "loss", "pause", "join", "reads", 
 const listHint = "write a list without spaces, or put it in quotes"
 
 func (l *listValue) Set(text string) error {
+	if l.flag == "size" && strings.Contains(text, ":") { // The commas of a mix are within one value.
+		l.values = nil
+		return l.add(text)
+	}
 	if paddedGroup.MatchString(text) {
 		return errors.New("a comma separates the values of a list, as does a space: write thousands without one")
 	}

@@ -57,14 +57,20 @@ func TestBenchFailsForARegression(t *testing.T) {
 
 func TestBenchRefusesImpossibleSweepsGatesAndLimits(t *testing.T) {
 	wantRefused(t, "bench", wrongUsage, map[string]string{
-		"--rate 1,000":                        "write thousands without one",
-		"--rate 100 --size 8,1k":              "size 8 is too small",
-		"--p99 1ms":                           "p99 without --suite load",
-		"--suite load --rate 0":               "rate 0 with suite load",
-		"--tolerance 5":                       "tolerance without --against",
-		"--against bench.go":                  "not the --json of stampede bench",
-		"--link-rate 100":                     "needs --lab",
-		"--bulk-tcp 1":                        "need --link-rate",
-		"--lab --link-rate 10 --slow-port 20": "slow-port 20",
+		"--rate 1,000":                               "write thousands without one",
+		"--rate 100 --size 8,1k":                     "size 8 is too small",
+		"--p99 1ms":                                  "p99 without --rate",
+		"--rate 100 --p99.9 0s":                      "p99.9 0s is not positive",
+		"--rate 100 --size 200:90,8k":                "is not a size with a whole weight",
+		"--size 64 --engine raw --seal on":           "only Stampede and Corosync knet are encrypted",
+		"--size 64 --check off --seal on":            "encrypted datagrams have no CRC",
+		"--from old.json":                            "nothing would be written",
+		"--from old.json --report old.html --rate 5": "rate with --from",
+		"--suite load --rate 0":                      "rate 0 with suite load",
+		"--tolerance 5":                              "tolerance without --against",
+		"--against bench.go":                         "not the --json of stampede bench",
+		"--link-rate 100":                            "needs --lab",
+		"--bulk-tcp 1":                               "need --link-rate",
+		"--lab --link-rate 10 --slow-port 20":        "slow-port 20",
 	})
 }

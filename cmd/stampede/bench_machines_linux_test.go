@@ -264,3 +264,28 @@ func TestBenchStopsWhenAHostLosesItsNetwork(t *testing.T) {
 		t.Errorf("%v: %s", err, said)
 	}
 }
+
+func TestRackWithALossyHostFailsAndIsDrawnAgain(t *testing.T) {
+	testenv.NotShort(t)
+	testenv.NeedLab(t, "nft")
+	l := rig.Lab(t, 3, 1)
+	lose(t, &l.Hosts[2], 15)
+	var names []string
+	for _, h := range l.Hosts {
+		names = append(names, h.Namespace)
+	}
+	saved, page := filepath.Join(t.TempDir(), "rack.json"), filepath.Join(t.TempDir(), "rack.html")
+	want := "FAIL: " + names[2] + " loses "
+	for _, arg := range [][]string{
+		{"bench", "--on", strings.Join(names, ","), "--launch", "ip netns exec {host}", "--program", program(t).Path,
+			"--size", "200:9,8k:1", "--rate", "200", "--p99", "1m", "--repeat", "1", "--duration", "1s", "--json", saved},
+		{"bench", "--from", saved, "--report", page},
+	} {
+		if o := run(t, arg...); o.status != failed || !strings.Contains(strings.Join(strings.Fields(o.stdout), " "), want) {
+			t.Fatalf("status %d:\n%s%s", o.status, o.stderr, o.stdout)
+		}
+	}
+	if text, err := os.ReadFile(page); !strings.Contains(string(text), `<p class="summary bad">`+want) {
+		t.Errorf("the page does not begin with the verdict: %v", err)
+	}
+}

@@ -80,6 +80,8 @@ var flagGuesses = []guess{
 	{"c n lines max limit msgs", "count", ""},
 	{"print-value-only", "raw", ""},
 	{"sleep", "interval", ""},
+	{"encrypt encrypted encryption insecure", "seal", ""},
+	{"p999", "p99.9", ""},
 	{"f y force", "yes", ""},
 	{"force-stdin stdin", "lines", ""},
 	{"a p port listen addr address host listen-peer-urls", "bind", ""},

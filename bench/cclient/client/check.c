@@ -34,6 +34,23 @@ static uint64_t senders;
 static uint64_t awaited; /* number of ledgers that still lack something */
 static uint64_t chain, damaged, disordered, foreign;
 
+struct mixed_size mix[MAX_MIXED_SIZES];
+int mixed_sizes;
+
+int mix_index(uint64_t sender, uint64_t sequence)
+{
+	uint64_t total = 0;
+	for (int i = 0; i < mixed_sizes; i++)
+		total += mix[i].weight;
+	uint64_t fraction = (sequence * UINT64_C(0x9e3779b97f4a7c15) + sender * UINT64_C(0x6a09e667f3bcc909)) >> 32;
+	int i = 0;
+	for (uint64_t rest = fraction * total >> 32; rest >= mix[i].weight; i++)
+		rest -= mix[i].weight;
+	return i;
+}
+
+size_t size_of(uint64_t sender, uint64_t sequence) { return mixed_sizes ? mix[mix_index(sender, sequence)].bytes : size; }
+
 void check_begin(int n, int clients)
 {
 	senders = awaited = (uint64_t)n;
@@ -54,6 +71,8 @@ int check_knows(uint64_t sender)
 	foreign++;
 	return 0;
 }
+
+void check_stray(void) { foreign++; }
 
 static uint64_t last(const struct ledger *l) { return l->highest > l->next - 1 ? l->highest : l->next - 1; }
 static uint64_t distinct(const struct ledger *l) { return l->next - 1 - l->missing + l->ahead; }
@@ -134,7 +153,7 @@ int check_message(uint64_t sender, uint64_t number, const uint8_t *b, size_t len
 	int fresh = see(l, number);
 	uint64_t first = get(b, length);
 	note(l, sender, number, length, first);
-	int marker = length != size;
+	int marker = length != size_of(sender, first);
 	if (!marker)
 		damaged += length >= 24 && get(b + length - 8, 8) != first;
 	else if (length != marker_bytes() || first != 0)

@@ -2,13 +2,18 @@
  * Load client of a bench for a library in C. cpg.c or evs.c binds it to the
  * library that is measured.
  *
- *	client HOST HOSTS SENDERS CLIENTS SIZE GUARANTEE EXTENDED PERIOD
+ *	client HOST HOSTS SENDERS CLIENTS SIZE GUARANTEE EXTENDED PERIOD GROUPS HANDLES HANDLE [BYTES WEIGHT]...
  *
  * HOST is the number of the client's host, from 1. The first SENDERS of the HOSTS
  * send, by CLIENTS programs each. GUARANTEE is a number as in wire.Guarantee.
  * EXTENDED is 1 if libevs sends with evs_x_mcast.
  *
- * Standard input begins with SIZE + PERIOD bytes that messages are filled with.
+ * A host divides the GROUPS among HANDLES programs, of which this is number HANDLE,
+ * from 0. Each sends those messages of the host that go to its own groups. The
+ * pairs at the end are the sizes of a mix (worker/mix.go).
+ *
+ * Standard input begins with the bytes that messages are filled with: PERIOD more
+ * than the largest size.
  * If PERIOD is 0, all messages have the same filler (worker/contents.go). After
  * them the client speaks the lines of JSON that all workers of a run speak
  * (worker.go). It reads the schedule exactly as Go writes it.
@@ -32,10 +37,12 @@
 
 int host, guarantee, extended;
 size_t size;
+uint64_t groups, handles, handle;
 
 static int hosts, senders, clients;
 static uint8_t *payload, *contents;
 static size_t period;
+static uint64_t used; /* bytes of all messages so far, after which the filler of the next one begins */
 
 static int64_t start_at, warm_at, end_at, first_at, grace, clock_offset;
 static double gap;
@@ -47,7 +54,7 @@ static struct mark {
 } warm, end;
 static int64_t tell_at; /* when to tell the next progress */
 static int going, told_ready, marked;
-static uint64_t sequence; /* of the next message */
+static uint64_t sent;     /* number of messages so far */
 static uint64_t timed;    /* one message of a flood in so many */
 static uint64_t delivered, own_delivered, changes;
 static int64_t standstill; /* the longest time between two deliveries that began in the measured time */
@@ -114,6 +121,8 @@ void deliver(uint64_t sender, int mine, uint64_t number, const void *msg, size_t
 		return;
 	int64_t ns = now() - slot;
 	histogram_add(&all, ns);
+	if (mixed_sizes)
+		histogram_add(histogram_of(mix_index(sender, get(msg, length))), ns);
 	if (sender == (uint64_t)host)
 		histogram_add(&own, ns);
 }
@@ -161,22 +170,33 @@ static int64_t slot_of(uint64_t n)
 	return first_at + after + (delay < most ? delay : 2 * most - delay);
 }
 
-static void label(int64_t slot)
+/* The number of this client's next message among all messages of its host. */
+static uint64_t next_sequence(void) { return sent * handles + handle; }
+
+/* Sends the next message. Returns false if it is not taken now. */
+static int send_next(int64_t slot)
 {
+	uint64_t sequence = next_sequence();
+	size_t length = size_of((uint64_t)host, sequence);
 	if (period > 0)
-		memcpy(payload, contents + sequence * size % period, size);
-	put(payload, size, sequence);
-	if (size >= 16)
+		memcpy(payload, contents + used % period, length);
+	put(payload, length, sequence);
+	if (length >= 16)
 		put(payload + 8, 8, (uint64_t)slot);
-	if (size >= 24)
-		put(payload + size - 8, 8, sequence);
+	if (length >= 24)
+		put(payload + length - 8, 8, sequence);
+	if (!bus_cast(payload, length, 0))
+		return 0;
+	sent++;
+	used += length;
+	return 1;
 }
 
 /* Sends the marker behind the last message. */
 static int64_t finish(void)
 {
 	uint8_t b[17] = {0};
-	put(b + 8, 8, sequence);
+	put(b + 8, 8, sent);
 	marked = bus_cast(b, marker_bytes(), CAST_MARKER);
 	return marked ? -1 : 0;
 }
@@ -189,19 +209,17 @@ static int64_t flood(void)
 	uint64_t window = bus_window(), burst = bus_burst();
 	for (uint64_t i = 0; i < burst; i++) {
 		int64_t t = 0;
-		if (i == 0 || sequence % timed == 0)
+		if (i == 0 || sent % timed == 0)
 			t = now();
 		if (i == 0 && t < start_at)
 			return start_at - t;
-		if (t >= end_at && sequence >= enough)
+		if (t >= end_at && next_sequence() >= enough)
 			return finish();
-		uint64_t under_way = sequence - own_delivered;
+		uint64_t under_way = sent - own_delivered;
 		if (under_way >= window)
 			return NEVER; /* deliveries go on with it */
-		label(sequence % timed == 0 ? t : 0);
-		if (!bus_cast(payload, size, 0))
+		if (!send_next(sent % timed == 0 ? t : 0))
 			return SOON;
-		sequence++;
 	}
 	return AT_ONCE;
 }
@@ -211,15 +229,13 @@ static int64_t pace(void)
 {
 	int64_t t = now();
 	for (uint64_t i = 0, burst = bus_burst(); i < burst; i++) {
-		int64_t at = slot_of(sequence);
+		int64_t at = slot_of(next_sequence());
 		if (at >= end_at || t >= end_at + grace)
 			return finish();
 		if (t < at)
 			return at - t;
-		label(at);
-		if (!bus_cast(payload, size, 0))
+		if (!send_next(at))
 			return SOON;
-		sequence++;
 	}
 	return AT_ONCE;
 }
@@ -262,14 +278,20 @@ static void tell_outcome(void)
 	print_mark("Warm", &warm);
 	print_mark("End", &end);
 	printf("\"Pauses\":{\"Longest\":%" PRId64 ",\"Total\":%" PRId64 "},", longest_pause, all_pauses);
-	printf("\"Clients\":[{\"Sent\":%" PRIu64 ",\"Delivered\":%" PRIu64 ",\"Changes\":%" PRIu64 ",\"Gap\":%" PRId64 ",\"Order\":",
-	       sends() ? sequence + 1 : 0, delivered, changes, standstill);
+	printf("\"Clients\":[{\"Group\":%" PRIu64 ",", handle);
+	printf("\"Sent\":%" PRIu64 ",\"Delivered\":%" PRIu64 ",\"Changes\":%" PRIu64 ",\"Gap\":%" PRId64 ",\"Order\":",
+	       sends() ? sent + 1 : 0, delivered, changes, standstill);
 	check_print();
 	printf(",\"Own\":");
 	histogram_print(&own);
 	printf(",\"All\":");
 	histogram_print(&all);
-	tell("}]}}");
+	printf(",\"BySize\":[");
+	for (int i = 0; i < mixed_sizes; i++) {
+		printf("%s", i > 0 ? "," : "");
+		histogram_print(histogram_of(i));
+	}
+	tell("]}]}}");
 }
 
 /* In a paced run the client may not wake up 50 us late, as the kernel allows itself by default. */
@@ -340,26 +362,35 @@ static void work(void)
 
 static void read_filler(void)
 {
-	payload = malloc(size + 1);
-	contents = malloc(size + period + 1);
+	size_t largest = size;
+	for (int i = 0; i < mixed_sizes; i++)
+		largest = mix[i].bytes > largest ? mix[i].bytes : largest;
+	payload = malloc(largest + 1);
+	contents = malloc(largest + period + 1);
 	if (payload == NULL || contents == NULL)
 		fail("no memory");
-	for (size_t have = 0; have < size + period;) {
-		ssize_t n = read(0, contents + have, size + period - have);
+	for (size_t have = 0; have < largest + period;) {
+		ssize_t n = read(0, contents + have, largest + period - have);
 		if (n <= 0)
 			_exit(0);
 		have += (size_t)n;
 	}
-	memcpy(payload, contents, size);
+	memcpy(payload, contents, largest);
 }
 
 int main(int argc, char **argv)
 {
-	if (argc != 9)
-		fail("eight arguments, not %d", argc - 1);
+	enum { FIRST_PAIR = 12 };
+	if (argc < FIRST_PAIR || argc > FIRST_PAIR + 2 * MAX_MIXED_SIZES || (argc - FIRST_PAIR) % 2)
+		fail("eleven arguments and a pair for each size, not %d", argc - 1);
 	host = atoi(argv[1]), hosts = atoi(argv[2]), senders = atoi(argv[3]), clients = atoi(argv[4]);
 	size = strtoul(argv[5], NULL, 10), guarantee = atoi(argv[6]), extended = atoi(argv[7]);
 	period = strtoul(argv[8], NULL, 10);
+	groups = strtoul(argv[9], NULL, 10);
+	handles = strtoul(argv[10], NULL, 10);
+	handle = strtoul(argv[11], NULL, 10);
+	for (char **pair = argv + FIRST_PAIR; *pair; pair += 2)
+		mix[mixed_sizes++] = (struct mixed_size){strtoul(pair[0], NULL, 10), strtoul(pair[1], NULL, 10)};
 	if (hosts < 1 || senders < 1 || senders > hosts || clients < 1)
 		fail("%d senders of %d hosts, %d clients each", senders, hosts, clients);
 	read_filler();

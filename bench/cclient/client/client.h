@@ -9,9 +9,12 @@
 
 /* client.c */
 extern int host;       /* whose client this is, from 1: the sender that its messages have */
-extern size_t size;    /* bytes of a message */
+extern size_t size;    /* bytes of a message; their mean with a mix */
 extern int guarantee;  /* of messages, as evs_guarantee_t numbers them */
 extern int extended; /* libevs sends with evs_x_mcast */
+extern uint64_t groups;  /* of the run; message n goes to group n modulo groups */
+extern uint64_t handles; /* clients among which a host divides the groups: 1, or as many as there are groups */
+extern uint64_t handle;  /* which of them this one is, from 0 */
 
 void fail(const char *format, ...) __attribute__((format(printf, 1, 2), noreturn));
 void deliver(uint64_t sender, int mine, uint64_t number, const void *msg, size_t length); /* mine: this client sent it */
@@ -35,9 +38,20 @@ uint64_t bus_burst(void);                                /* the most messages th
 int64_t bus_rest_ns(void);                               /* how long to wait for something to dispatch after that */
 int64_t bus_daemon_cpu_ns(void);                         /* the daemon's CPU time; 0 if the daemon reports that itself */
 
+/* check.c: the sizes of a mix, as worker/mix.go has them */
+enum { MAX_MIXED_SIZES = 8 };
+extern struct mixed_size {
+	size_t bytes;
+	uint64_t weight;
+} mix[MAX_MIXED_SIZES];
+extern int mixed_sizes; /* 0 if all messages have the same size */
+int mix_index(uint64_t sender, uint64_t sequence);
+size_t size_of(uint64_t sender, uint64_t sequence); /* also without a mix */
+
 /* check.c: what was delivered, as worker/check.go has it */
 void check_begin(int senders, int clients);
 int check_knows(uint64_t sender);
+void check_stray(void); /* a message has come with another group than its own */
 int check_message(uint64_t sender, uint64_t number, const uint8_t *b, size_t length); /* false for a marker */
 uint64_t check_next(uint64_t sender);                                                 /* the highest delivered number + 1 */
 int check_complete(void);
@@ -47,6 +61,7 @@ void check_print(void); /* as an object of JSON */
 /* histogram.c */
 struct histogram;
 extern struct histogram own, all;
+struct histogram *histogram_of(int index); /* the part of all that belongs to one size of a mix */
 void histogram_add(struct histogram *h, int64_t ns);
 void histogram_print(const struct histogram *h); /* [[value,count],...] */
 

@@ -19,7 +19,7 @@ static const struct cpg_name group = {.length = 5, .value = "bench"};
 static uint64_t number_of(uint64_t sender, const uint8_t *b, size_t length)
 {
 	uint64_t next = check_next(sender), first = get(b, length);
-	if (length != size || size == 0)
+	if (length != size_of(sender, first) || size == 0)
 		return next;
 	if (size >= 8)
 		return first + 1;

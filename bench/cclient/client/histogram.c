@@ -13,6 +13,12 @@ struct histogram {
 };
 struct histogram own, all;
 
+struct histogram *histogram_of(int index)
+{
+	static struct histogram by_size[MAX_MIXED_SIZES];
+	return &by_size[index];
+}
+
 static int shift_of(uint64_t v) { return v >> (HALF_BITS + 1) ? 63 - __builtin_clzll(v) - HALF_BITS : 0; }
 
 void histogram_add(struct histogram *h, int64_t ns)

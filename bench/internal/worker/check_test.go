@@ -251,3 +251,11 @@ func BenchmarkTake(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(n), "ns/message")
 }
+
+func TestOneHandleRefusesAMessageWithoutItsGroup(t *testing.T) {
+	c := newCheck(64, 1, 1, evs.Agreed)
+	c.joined = groupsOf(&Workload{Groups: 2})
+	if c.deliver(&evs.Event{Kind: evs.Deliver, Sender: 1, Number: 1, Payload: make([]byte, 64)}) || c.foreign != 1 {
+		t.Errorf("%+v", c.digest())
+	}
+}

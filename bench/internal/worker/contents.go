@@ -11,7 +11,7 @@ import (
 type Filler uint8
 
 const (
-	Letters Filler = iota // messages hold random letters out of 16: half of every byte can be compressed, but nothing repeats
+	Letters Filler = iota // messages hold random letters out of 16; nothing repeats, so neither codec shrinks them
 	Prose                 // messages hold text like the lines of a log
 	Noise                 // messages hold random bytes, which cannot be compressed
 )
@@ -69,11 +69,14 @@ func NewContents(size int, f Filler, c evs.Compression) Contents {
 func (c *Contents) Period() int { return len(c.Bytes) - c.size }
 
 // of returns the filler of message n. The caller must not change it.
-func (c *Contents) of(n uint64) []byte {
+func (c *Contents) of(n uint64) []byte { return c.after(n * uint64(c.size)) }
+
+// after returns the filler that follows so many bytes of earlier messages. The caller must not change it.
+func (c *Contents) after(bytes uint64) []byte {
 	if c.Period() == 0 {
 		return c.Bytes
 	}
-	return c.Bytes[n*uint64(c.size)%contentsPeriod:][:c.size]
+	return c.Bytes[bytes%contentsPeriod:][:c.size]
 }
 
 // refill gives a buffer the filler of message n. It does nothing if all messages have the same filler.

@@ -4,20 +4,31 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"stampede/evs"
 )
 
-// In a run with several groups, each host has a handle and a Load for each group. The first Load also sends all
-// messages of the host: message n goes to group n modulo the number of groups, and at the end each group gets a marker.
-// Each group is checked alone.
+// In a run with several groups, message n of a host goes to group n modulo the number of groups.
+//
+// By default, each host has a handle and a Load for each group, and each group is checked alone. The first Load sends
+// all messages of the host, and at the end a marker to each group. With Workload.OneHandle, a single Load receives all
+// groups. It checks the order across them, and so needs only one marker.
 
 // SequenceBytes is the smallest size of a message that carries its whole sequence number, which tells its group.
 const SequenceBytes = 8
 
 func (w *Workload) groups() int { return max(1, w.Groups) }
 
-// groupsOf returns the groups of a run. The first has the name that the client in C joins.
+// Handles returns the number of handles among which each client divides the groups.
+func (w *Workload) Handles() int {
+	if w.OneHandle {
+		return 1
+	}
+	return w.groups()
+}
+
+// groupsOf returns the groups of a run. evs.c gives them the same names.
 func groupsOf(w *Workload) []evs.Group {
 	all := []evs.Group{evs.GroupNamed("bench")}
 	for n := 2; n <= w.groups(); n++ {
@@ -26,22 +37,22 @@ func groupsOf(w *Workload) []evs.Group {
 	return all
 }
 
-// joinGroups opens a handle for each group, and joins that group with it. It returns the open handles even with an error.
+// joinGroups opens the handles of a client, and joins their groups. It returns the open handles even with an error.
 func joinGroups(ctx context.Context, w *Workload, open func() (*evs.Handle, error)) (handles []*evs.Handle, err error) {
-	for _, group := range groupsOf(w) {
+	for groups := range slices.Chunk(groupsOf(w), w.groups()/w.Handles()) {
 		h, err := open()
 		if err != nil {
 			return handles, err
 		}
 		handles = append(handles, h)
-		if err := h.Join(ctx, group); err != nil {
+		if err := h.Join(ctx, groups...); err != nil {
 			return handles, err
 		}
 	}
 	return handles, nil
 }
 
-// NewLoads returns the clients for handles that have each joined one group of the run, in the order of the groups.
+// NewLoads returns the clients for the handles of joinGroups.
 func NewLoads[H Handle](handles []H, a *Assignment) []Runner {
 	sender := NewLoad(handles[0], a)
 	all := []Runner{sender}
@@ -61,10 +72,16 @@ func (l *Load) groupOf(n uint64) []evs.Group {
 	return l.groups[n%uint64(len(l.groups)):][:1]
 }
 
-// sentTo returns the number of messages that the client has sent to a group, without the marker.
-func (l *Load) sentTo(group int) uint64 {
-	n := uint64(len(l.groups))
-	return (l.sequence + n - 1 - uint64(group)) / n
+// sentTo returns the number of messages that the client has sent to the groups of a handle, without the marker.
+func (l *Load) sentTo(handle int) uint64 {
+	n := uint64(l.plan.Handles())
+	return (l.sequence + n - 1 - uint64(handle)) / n
+}
+
+// namesItsGroup reports whether a message has come with the group to which it was sent.
+func (c *check) namesItsGroup(e *evs.Event) bool {
+	groups := e.Groups()
+	return len(groups) == 1 && groups[0] == c.joined[beginning(e.Payload)%uint64(len(c.joined))]
 }
 
 // renumber gives a message the number that it has among those of its sender in one of several groups, because the

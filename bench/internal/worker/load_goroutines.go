@@ -37,7 +37,7 @@ func (l *Load) floodFromGoroutines(ctx context.Context, t *Schedule) error {
 func (l *Load) floodShare(ctx context.Context, t *Schedule, index uint64, over *atomic.Bool) (sent uint64, err error) {
 	goroutines := uint64(l.plan.Goroutines)
 	enough := max(1, (t.Enough+goroutines-1)/goroutines)
-	own := newComposer(l.contents, l.zeroCopy)
+	own := newComposer(l.contents, l.a)
 	time.Sleep(time.Duration(t.Start - Now()))
 	for ; ; sent++ {
 		var slot int64

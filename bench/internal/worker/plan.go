@@ -23,10 +23,13 @@ type Workload struct {
 	Clients    int // programs or callers on each host, at least 1
 	Groups     int // groups that each sender addresses in turn; 0 means 1
 	Goroutines int // goroutines of each client that send a flood through its one handle; 0 means 1
-	Size       int // bytes of a message
+	Size       int // bytes of a message; their mean with a Mix
+	Mix        Mix // nil if all messages have the same size
 	Filler     Filler
 	Guarantee  evs.Guarantee
 	Rate       float64 // messages/s of each sender; 0 = a flood
+
+	OneHandle bool // whether one handle of each host joins all groups; otherwise each group has its own
 
 	Delivery Delivery
 	InParts  bool // whether long messages are delivered in the parts in which they arrived

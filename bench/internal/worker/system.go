@@ -13,8 +13,8 @@ import (
 	"stampede/evs"
 	"stampede/internal/daemon"
 	"stampede/internal/friend"
-	"stampede/internal/keyfile"
 	"stampede/internal/kernel/rcvbuf"
+	"stampede/internal/keyfile"
 	"stampede/internal/protocol/core"
 	"stampede/sock"
 )
@@ -136,6 +136,9 @@ func (p *processor) state() *State {
 	s.SmallBuffer = !buffer.Holds(core.DefaultWindow(p.a.Plan.Hosts))
 	s.WindowWait = time.Duration(n["flow_waited_window"] + n["flow_waited_overload"])
 	s.SentData = n["order_sent_data"]
+	s.SentBytes = n["sock_sent_bytes"]
+	s.Missed = min(n["order_gaps"], n["order_requested"]) // The first also counts late datagrams, and the second repeated requests.
+	s.Kept = n["order_kept"]
 	s.Retransmits, s.Refused = n["order_retransmits"], refused
 	if p.lossy != nil {
 		s.Dropped = p.lossy.dropped.Load()
@@ -192,8 +195,8 @@ func configOf(a *Assignment) evs.Config {
 		c.Expect.IDs, c.StartTogether = append(c.Expect.IDs, evs.ProcessorID(n+1)), true
 	}
 	const defaultMaxMessage, commandOverhead = 1 << 20, 4 << 10
-	if s.Size > defaultMaxMessage-commandOverhead {
-		c.Limits.MaxMessageBytes = min(s.Size+commandOverhead, evs.MaxMessageLimit)
+	if s.Largest() > defaultMaxMessage-commandOverhead {
+		c.Limits.MaxMessageBytes = min(s.Largest()+commandOverhead, evs.MaxMessageLimit)
 	}
 	return c
 }

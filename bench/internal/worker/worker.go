@@ -110,6 +110,7 @@ type Client struct {
 	Backup    time.Duration `json:",omitempty"` // time that the outside client's backup of the service took; 0 without one
 	Order     Digest
 	Own, All  Bars    // histograms of latency in ns: of the messages that the client's host sent, and of all
+	BySize    []Bars  `json:",omitempty"` // the part of All that belongs to each size of a mix
 	Reads     Bars    `json:",omitempty"` // the part of Own that belongs to the reads of a service
 	Late      Delay   // µs from a message's scheduled time to its sending; zero at full speed, in C, for services and with raw sockets
 	Peaks     []int64 `json:",omitempty"` // highest latency (ns) of the host's own messages in each hundredth of the measured time; nil in C and raw
@@ -130,6 +131,9 @@ type State struct {
 	WindowWait  time.Duration `json:",omitempty"` // time for which data has waited for the window, in the whole run
 
 	Retransmits       uint64
+	Missed            uint64 // number of datagrams of other hosts whose retransmission the processor had to request
+	Kept              uint64 // number of different datagrams of other hosts that have arrived, at once or retransmitted
+	SentBytes         uint64 // without the headers of IP and UDP
 	SendCalls         uint64
 	SentDatagrams     uint64
 	SentData          uint64 // number of datagrams with messages, without retransmissions

@@ -1,0 +1,135 @@
+package bench
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"stampede/internal/text/printable"
+	"stampede/internal/text/table"
+	"stampede/internal/text/webpage"
+)
+
+// This file shows the tails of each host and size, and the verdict on an objective.
+
+var tailPercentiles = []float64{50, 99, 99.9}
+
+// tailTable is the tails of one run, with a row for each.
+type tailTable struct {
+	title  string
+	rounds []*Result
+	tails  []tail
+}
+
+// tailTables returns a table for each run for which wanted is true in some round.
+func tailTables(results []Result, wanted func(*Result) bool) (tables []tailTable) {
+	for _, rounds := range groupBy(pointers(results), (*Result).subject) {
+		if !slices.ContainsFunc(rounds, wanted) {
+			continue
+		}
+		if all := tails(rounds); all != nil {
+			tables = append(tables, tailTable{title: rounds[0].title(), rounds: filter(rounds, (*Result).carried), tails: all})
+		}
+	}
+	return tables
+}
+
+// hasOwnTails reports whether the user has asked about the hosts or sizes of a run. A sweep has too many runs for that.
+func (r *Result) hasOwnTails() bool {
+	return r.P99BoundUS == 0 && (r.hasObjective() || r.Mix != "")
+}
+
+func (t *tailTable) about() string {
+	text := "Deliveries at each host"
+	if t.rounds[0].Mix != "" {
+		text += " and of each size"
+	}
+	if n := len(t.rounds); n > 1 {
+		text += fmt.Sprintf(", in %d rounds together", n)
+	}
+	if uncertainty := clockUncertainty(t.rounds); uncertainty > 0 {
+		text += ", ±" + span(uncertainty)
+	}
+	return text + `; "missed" is the share of the datagrams for which a host had to ask again`
+}
+
+var tailHead = []string{"", "p50", "p99", "p99.9", "longest", "timed", "missed"}
+
+// rows returns the cells below tailHead. Those that miss the objective are shaded.
+func (t *tailTable) rows() (rows [][]webpage.Cell) {
+	missed := map[int]string{}
+	for _, h := range datagramsOfHosts(t.rounds) {
+		if h.Datagrams.Received > 0 {
+			missed[h.Host] = percent(h.Datagrams.missedShare())
+		}
+	}
+	bounds := t.rounds[0].Objective.bounds()
+	for _, own := range t.tails {
+		cells := []webpage.Cell{{Text: own.name}}
+		for _, percentile := range tailPercentiles {
+			us := own.at(percentile)
+			cell := webpage.Cell{Text: spanOrDash(us)}
+			if slices.ContainsFunc(bounds, func(b bound) bool { return b.percentile == percentile && us > b.us }) {
+				cell.Shade, cell.Bad = verdictShade, true
+			}
+			cells = append(cells, cell)
+		}
+		rest := []string{spanOrDash(float64(own.ns.Max()) / 1e3), grouped(float64(own.messages)), missed[own.host]}
+		rows = append(rows, append(cells, pageCells(rest)...))
+	}
+	return rows
+}
+
+func spanOrDash(us float64) string {
+	if us == 0 {
+		return "-"
+	}
+	return span(us)
+}
+
+func writeTails(w io.Writer, results []Result) {
+	for _, t := range tailTables(results, (*Result).hasOwnTails) {
+		var text table.Table
+		for _, cells := range append([][]webpage.Cell{pageCells(tailHead)}, t.rows()...) {
+			var words []any
+			for _, c := range cells {
+				words = append(words, c.Text)
+			}
+			text.Row(words...)
+		}
+		fmt.Fprintln(w)
+		writeWrapped(w, "", t.title+". "+t.about()+":")
+		fmt.Fprint(w, &text)
+	}
+}
+
+// appendTails appends a section for the runs for which wanted is true, if there are any. Only those with an objective
+// or a mix get a chart.
+func appendTails(sections []webpage.Section, results []Result, wanted func(*Result) bool) []webpage.Section {
+	s := webpage.Section{Title: "Each host and size"}
+	for _, t := range tailTables(results, wanted) {
+		s.Tables = append(s.Tables, webpage.Table{Title: t.title, Text: t.about() + ".", Head: tailHead, Rows: t.rows()})
+		if t.rounds[0].hasOwnTails() {
+			s.Charts = append(s.Charts, t.chart())
+		}
+	}
+	if s.Tables == nil {
+		return sections
+	}
+	return append(sections, s)
+}
+
+func (j judgement) write(w io.Writer) {
+	if j.lines == nil {
+		return
+	}
+	var text strings.Builder
+	writeWrapped(&text, "", j.lines...)
+	fmt.Fprintln(w)
+	if j.failed {
+		printable.Alarm(w, text.String())
+	} else {
+		io.WriteString(w, text.String())
+	}
+}
