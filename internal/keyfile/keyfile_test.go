@@ -142,3 +142,18 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
+
+func TestFilesJoinedWithCatHaveBothKeys(t *testing.T) {
+	want := []seal.Key{{1}, {2}}
+	first, second := string(Format(want[0])), string(Format(want[1]))
+	const bom = "\uFEFF"
+	for _, text := range []string{
+		strings.TrimSpace(first) + second,
+		strings.ReplaceAll(bom+first+bom+second, "\n", "\r\n"),
+		strings.TrimSpace(first) + bom + second,
+	} {
+		if keys, err := Parse([]byte(text)); err != nil || !slices.Equal(keys, want) {
+			t.Errorf("%q has the keys %v: %v", text, keys, err)
+		}
+	}
+}
