@@ -30,6 +30,19 @@ func (r *Ring) Step(others []Host, expected int) (changed bool) {
 	return !slices.Equal(before, r.Valid())
 }
 
+// TryOtherKey makes a processor that hears nobody seal with the other key of its file, and reports whether it does. Call it
+// now and then while datagrams arrive that no valid key opens. Hosts with the files CB and BA have a key in common, but
+// cannot tell each other so while they seal with C and A.
+func (r *Ring) TryOtherKey(others []Host) bool {
+	hearsSomebody := slices.ContainsFunc(others, func(h Host) bool { return h.Member || h.Heard })
+	valid := r.Valid()
+	if hearsSomebody || r.chosen != 0 || len(valid) == 1 || !r.wants(valid[1]) {
+		return false
+	}
+	r.sealer.Use(valid[1])
+	return true
+}
+
 // census says which keys the other hosts have.
 type census struct {
 	holders     map[seal.ID]int // number of other hosts that accept each key

@@ -62,6 +62,8 @@ func play(t *testing.T, source Source, expected int, script string) *Ring {
 			r.Command(keys[0].ID(), 0)
 		case "drop":
 			r.Command(r.Valid()[0], keys[0].ID())
+		case "try":
+			r.TryOtherKey(others)
 		case "detach":
 			r.Detach()
 		default:
@@ -113,6 +115,11 @@ func TestRule(t *testing.T) {
 		{name: "and the other does not", script: "A; file BA; others BA", valid: "AB", unfinished: second},
 		{name: "silent hosts do not count", script: "BA; others -A -A", valid: "BA", unfinished: second},
 		{name: "unlisted hosts do not count", script: "BA; others B !A !A", valid: "BA", unfinished: second},
+
+		{name: "a host that hears nobody tries its other key", script: "AB; others -C; try", valid: "BA", unfinished: second},
+		{name: "and then the first one again", script: "AB; try; try", valid: "AB", unfinished: second},
+		{name: "but not once it hears a host", script: "AB; others +AB; try", valid: "AB", unfinished: second},
+		{name: "nor against a command", script: "AB; use A; try; others AB AB", valid: "AB", unfinished: second},
 
 		{name: "a command chooses", script: "AB; others AB AB; use B", valid: "BA", unfinished: second},
 		{name: "as many outsiders as members do not undo it", script: "AB; others AB; use B; others BA +A +A", valid: "BA", unfinished: second},

@@ -164,6 +164,20 @@ func TestHostWithOnlyTheOldKeyDoesNotUndoAChoice(t *testing.T) {
 	})
 }
 
+func TestRestartedHostFindsTheKeyThatItSharesWithTheOthers(t *testing.T) {
+	withSite(t, 3, func(s *site) {
+		s.appendB()
+		s.write(1, keyC, keyB)
+		s.restart(1)
+		time.Sleep(settled)
+		if !s.isWhole() {
+			s.t.Error("the host stays out")
+		}
+		s.wantKeys(1, keyB, keyC)
+		s.wantKeys(2, keyB, keyA)
+	})
+}
+
 func TestUnusableFileChangesNothing(t *testing.T) {
 	withSite(t, 2, func(s *site) {
 		for problem, damage := range map[string]func(string) error{

@@ -107,6 +107,11 @@ var procedures = map[string]func(r *rollout, n int) seal.Key{
 		r.roll(n, r.reload, keyC, keyB)
 		return keyC
 	},
+	"present and previous key, twice, with restarts": func(r *rollout, n int) seal.Key {
+		r.roll(n, r.restart, keyB, keyA)
+		r.roll(n, r.restart, keyC, keyB)
+		return keyC
+	},
 	"with all commands": func(r *rollout, n int) seal.Key {
 		r.roll(n, func(i id) {
 			_, err := r.running[i].AddKeys(r.t.Context(), r.path(i))
