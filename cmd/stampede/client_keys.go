@@ -147,7 +147,7 @@ processors and voters that are missing: they need the key before they start.`,
 func keysDropVerb() *cobra.Command {
 	return keyVerb("drop", &cobra.Command{
 		Use:   "drop ID",
-		Short: "Make all daemons of the cluster refuse a key",
+		Short: "Check that no daemon of the cluster accepts a key",
 		Long: `Wait until no daemon of the cluster accepts a key any more. Remove it from each
 key file first. A majority then forgets it by itself, but a minority only with
 this command. If some daemon still encrypts with the key, or has it in its file,

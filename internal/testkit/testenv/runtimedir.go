@@ -28,7 +28,7 @@ func init() {
 	}
 	runtimeDir.path = filepath.Join(os.TempDir(), "run-"+rand.Text()[:10])
 	os.Setenv("XDG_RUNTIME_DIR", runtimeDir.path)
-	os.Setenv("XDG_STATE_HOME", runtimeDir.path) // A processor stores dropped keys there.
+	os.Setenv("XDG_STATE_HOME", runtimeDir.path) // A processor looks for the marks of dropped keys there.
 	os.Setenv(parentsRuntimeDir, runtimeDir.path)
 }
 

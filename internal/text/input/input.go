@@ -26,20 +26,27 @@ func File(ctx context.Context, path, kind string, most int64) ([]byte, error) {
 	return content, nil
 }
 
-// Open opens a file. Reading it ends with ctx.
-func Open(ctx context.Context, path string) (io.ReadCloser, error) {
-	var f *os.File
-	var err error
-	opened := make(chan struct{})
-	go func() { // a named pipe opens when somebody writes to it
-		f, err = os.Open(path)
-		close(opened)
+// Await returns the result of read, unless ctx ends first. read then goes on in the background, because a call of a dead network
+// file system cannot be interrupted.
+func Await[T any](ctx context.Context, read func() (T, error)) (T, error) {
+	var result, none T
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		result, err = read()
+		done <- err
 	}()
 	select {
-	case <-opened:
+	case err := <-done:
+		return result, err
 	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+		return none, context.Cause(ctx)
 	}
+}
+
+// Open opens a file. Reading it ends with ctx.
+func Open(ctx context.Context, path string) (io.ReadCloser, error) {
+	f, err := Await(ctx, func() (*os.File, error) { return os.Open(path) }) // A named pipe opens when somebody writes to it.
 	if err != nil {
 		return nil, err
 	}
