@@ -21,6 +21,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
@@ -286,12 +287,12 @@ func TestDeadChildCausesOneWarning(t *testing.T) {
 	}
 }
 
-func TestCloseSendsTheNoticeAndEndsTheChild(t *testing.T) {
+func TestAbortSendsTheNoticeAndEndsTheChild(t *testing.T) {
 	all := unicast(t, "127.0.0.1", 2)
 	survivor, victim := start(t, all[0]), start(t, all[1])
 	awaitMembers(t, survivor, 2)
 	rig.Until(t, "both have a child", func() bool { return len(childrenOf(os.Getpid())) == 2 })
-	victim.Close()
+	friend.Of(victim).Abort()
 	awaitMembers(t, survivor, 1)
 	rig.Until(t, "one child is left", func() bool { return len(childrenOf(os.Getpid())) == 1 })
 	if trouble := survivor.Stats().Others[0].Trouble; trouble != "" {
