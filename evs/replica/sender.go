@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
 )
@@ -36,7 +37,8 @@ func (s *sender) add(messages []replication.Message) {
 	for i := range messages {
 		switch m := &messages[i]; {
 		case m.Part.Bytes != 0:
-		case s.messages > 0 || s.handle.TryMcastGroups(evs.Guarantee(m.Guarantee), s.to(m), m.Head, m.Body) != nil:
+		case s.messages > 0, friend.Of(s.handle).WouldWait(len(m.Head) + len(m.Body)),
+			s.handle.TryMcastGroups(evs.Guarantee(m.Guarantee), s.to(m), m.Head, m.Body) != nil:
 			s.messages++
 		default:
 			continue

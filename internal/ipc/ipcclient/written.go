@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// A message in outgoing.buf would be lost if this process ended, or if the daemon stopped. So a blocking send returns only
+// A message in outgoing.buf would be lost if this process ended, or if the daemon stopped. So a send succeeds only
 // when its message is written. If its context ends first, it withdraws the message: it changes the last byte of the
 // message's trailer, which makes the daemon discard it.
 //

@@ -159,3 +159,26 @@ func TestWaitingSendAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations for each message", n)
 	}
 }
+
+// The program drops a refused message, so the room that was reserved for it must go to the others.
+func TestReservationLapsesWithoutARetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRingRig(t)
+		first := r.start(t.Context(), 2*testRingBytes)
+		r.turns.overtaken = ^kinds(0)
+		request := ipc.Request{Op: ipc.OpMcast, Groups: oneGroup}
+		if _, err := r.mcast(t.Context(), false, &request, nil, ipc.RequestSize(len(oneGroup), 0)); err != ErrQueueFull {
+			t.Fatalf("a message behind a long one that the daemon does not read: %v", err)
+		}
+		r.messages()
+		testenv.Must(t, <-first)
+		second := r.start(t.Context(), 10)
+		if len(second) > 0 {
+			t.Error("no room was reserved")
+		}
+		testenv.Must(t, <-second)
+		if got := r.messages(); !slices.Equal(got, []int{2 * testRingBytes, 10}) {
+			t.Errorf("the daemon has %d", got)
+		}
+	})
+}

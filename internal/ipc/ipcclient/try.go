@@ -1,0 +1,111 @@
+package ipcclient
+
+import (
+	"context"
+	"time"
+
+	"stampede/internal/ipc"
+)
+
+// A send that must not block still succeeds only when its message is written, like one that may. Four rules keep long
+// messages, and those that share a connection with a flood, from being refused for ever:
+//
+//   - The daemon's limit for the request ring only keeps the delay short. A long message, or one whose turn has come,
+//     overdraws that limit if the ring has room.
+//   - A message that is longer than the whole ring or socket is begun when the daemon has read everything before it. The
+//     daemon then reads it even while the cluster is busy, as it does for the C libraries.
+//   - If a part is left all the same, the send waits briefly for the daemon to read, and otherwise withdraws the message.
+//   - If it has waited in vain behind other records, the room is reserved for it while it is retried. Reserving at once would
+//     stop a flood until each next try. Now that costs the flood little, because the daemon is known to have a backlog.
+
+const (
+	// tryPatience is how long such a send waits, for each MiB of its message. A reservation lapses after the same
+	// time without a retry.
+	tryPatience = 100 * time.Millisecond
+	// wholeWriteBytes is the length up to which a socket of Linux takes all of a write, or nothing.
+	wholeWriteBytes = 32 << 10
+)
+
+// mayTry reports whether a send that must not block may begin a record of size bytes, while buf is empty. The lock is held.
+func (o *outgoing) mayTry(size int) bool {
+	size += ipc.TrailerBytes
+	if o.ring == nil {
+		if size <= wholeWriteBytes { // Only the write shows whether the socket is full.
+			return true
+		}
+		unread := o.direct.Unread()
+		return unread == 0 || unread+size <= socketBytes
+	}
+	room, err := o.ring.Room(size)
+	if err != nil || room >= size { // The write reports the error.
+		return true
+	}
+	return size > ipc.MinRequestRoom && room > 0 && o.ring.Free() >= min(size, o.ring.Size())
+}
+
+// HasRoom reports whether a record of size bytes could be written at once, without waiting for the daemon.
+func (c *Conn) HasRoom(size int) bool {
+	o := &c.outgoing
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.err != nil || o.closed { // The ring may be gone.
+		return false
+	}
+	capacity := socketBytes
+	if o.ring != nil {
+		capacity = o.ring.Size()
+	}
+	return size+ipc.TrailerBytes <= capacity && o.hasRoom(size, false)
+}
+
+// finishTry decides about the message of a send that must not block, whose record of size bytes is the last in buf. isAlone
+// says whether it is the only one there. The lock is held, except while it sleeps.
+func (o *outgoing) finishTry(size, mark int, isAlone bool) error {
+	if isAlone && o.copied == 0 {
+		o.groups = o.groups[:0]
+		o.endRound()
+	} else {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(max(size>>20, 1))*tryPatience)
+		defer cancel()
+		if err := o.awaitWritten(ctx, mark); err != context.DeadlineExceeded {
+			return err
+		}
+		if !isAlone {
+			o.reserve(size)
+		}
+	}
+	o.turns.refused |= kindOf(size, false)
+	return ErrQueueFull
+}
+
+// reserve makes all other senders wait until a record like a refused one of size bytes has found room. The lock is held.
+func (o *outgoing) reserve(size int) {
+	o.reserved = kindOf(size, false)
+	if o.lapse != nil {
+		o.lapse.Reset(tryPatience)
+		return
+	}
+	o.lapse = time.AfterFunc(tryPatience, func() {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.endReservation()
+	})
+}
+
+// admitReserved is admit while the room is reserved.
+func (o *outgoing) admitReserved(size int, wait bool) error {
+	if kindOf(size, wait) != o.reserved {
+		return ErrQueueFull
+	}
+	if !o.hasRoom(size, wait) {
+		o.reserve(size)
+		return ErrQueueFull
+	}
+	o.endReservation()
+	return nil
+}
+
+func (o *outgoing) endReservation() {
+	o.reserved = 0
+	o.lines.beginRound()
+}
