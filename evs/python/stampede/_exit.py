@@ -71,7 +71,7 @@ def cover_worker() -> None:
 
 def _close_after_threads() -> None:
     """A worker runs its finalizers before it waits for its threads, which may still use the objects."""
-    me = threading.current_thread()
-    while others := [t for t in threading.enumerate() if t.name != me.name and not t.daemon and t.is_alive()]:
+    name = threading.current_thread().name  # Two threads that close must not wait for each other.
+    while others := [t for t in threading.enumerate() if t.name != name and not t.daemon and t.is_alive()]:
         others[0].join()
     _close_all()
