@@ -162,6 +162,29 @@ func TestReplicaOverride(t *testing.T) {
 	}
 }
 
+func TestRestoredServiceNamesTheCommandForWhichItWaits(t *testing.T) {
+	for _, voters := range [][]string{{"1", "2"}, {"--add", "2"}} {
+		ds, dir := startDaemons(t, 2, daemon.ServerOptions{}), t.TempDir()
+		old, restored, backup := filepath.Join(dir, "old"), filepath.Join(dir, "restored"), filepath.Join(dir, "backup")
+		a, b := ds[0].openReplica(t, old, 1, 2), ds[1].openReplica(t, "", 1, 2)
+		count(t, a, "1")
+		a.Close()
+		b.Close()
+		ds[0].prints(t, "replica", "backup", old, backup)
+		wantParts(t, ds[0].prints(t, "replica", "restore", backup, restored, "--id", "1", "--yes"), "stampede replica voters kv ID...")
+		a, b = ds[0].openReplica(t, restored), ds[1].openReplica(t, "")
+		rig.Await(t, "both replicas wait for the voters", func() error {
+			o := run(t, "replica", "status", "kv", "--socket", ds[0].socket)
+			if o.status != membersMissing || strings.Count(o.stdout, stateRestored) != 2 || !strings.Contains(o.stdout, "stampede replica voters kv") {
+				return fmt.Errorf("%+v", o)
+			}
+			return nil
+		})
+		wantParts(t, ds[1].prints(t, append([]string{"replica", "voters", "kv", "--timeout", "5m"}, voters...)...), "voters: 1 2\n")
+		count(t, b, "2")
+	}
+}
+
 // A directory that does not exist is not taken for the socket of a daemon.
 func TestStatusOfNoDirectory(t *testing.T) {
 	if o := run(t, "replica", "status", "./none"); o.status != failed || !strings.Contains(o.stderr, "./none: ") || strings.Contains(o.stderr, "daemon") {

@@ -108,6 +108,7 @@ func TestBackupWithVersions(t *testing.T) {
 		}
 		d.check(RestoreBackup(&backup, d.dir+"/4", "diary", 4))
 		d.start(4, 1, 1)
+		d.check(d.replicas[4].SetVoters(d.ctx, 4))
 		d.do(4, "a", "1:3")
 		if now, err := d.replicas[4].driver.serving(); now == history || err != nil {
 			d.Errorf("the history is %q, %v; it was %q", now, err, history)
@@ -118,6 +119,25 @@ func TestBackupWithVersions(t *testing.T) {
 		if len(steps) != 5 || len(later) == 0 || later[0].Event != 4 || err != nil {
 			d.Errorf("the steps are %+v, and the events after the backup %+v, %v", steps, later, err)
 		}
+	})
+}
+
+func TestRestoredServiceSwitchesThoughAVoterStaysAway(t *testing.T) {
+	t.Parallel()
+	withDiaries(t, true, 1, 1, func(d *diaries) {
+		d.do(1, "a", "1:1")
+		var backup bytes.Buffer
+		d.check(d.replicas[1].Backup(d.ctx, &backup))
+		for _, r := range d.replicas {
+			r.Close()
+		}
+		d.dir = d.TempDir()
+		d.check(RestoreBackup(&backup, d.dir+"/1", "diary", 1))
+		d.start(1, 1, 2)
+		d.start(2, 1, 2)
+		time.Sleep(time.Second)
+		d.check(d.replicas[1].SetVoters(d.ctx, 1, 2, 3))
+		d.do(2, "a", "2:2")
 	})
 }
 

@@ -25,3 +25,6 @@ func CarriesSwitch(message []byte) bool {
 
 // TimesOut reports whether the Core has a deadline other than that of its next poll.
 func (c *Core) TimesOut() bool { return min(c.callDeadline(), c.exchange.stateDue) != never }
+
+// AwaitsVoters reports whether the stored log has a vacancy that is not known to be committed.
+func (s *Stored) AwaitsVoters() bool { return newLog(nil, s).vacancy > s.Committed }

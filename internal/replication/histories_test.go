@@ -164,6 +164,27 @@ func TestNewReplicaTurnsFromAbandonedHistory(t *testing.T) {
 	}
 }
 
+// A restored voter sends no Durable, so only its Promise shows b that it should leave the old minority d.
+func TestNewReplicaTurnsToARestoredHistory(t *testing.T) {
+	o := newOperator(0, new(outcomes))
+	o.wipe(everyone, a|b|c)
+	o.check()
+	backup := o.hosts[0].Disk
+	o.off = d | e
+	o.stop(o.off)
+	o.restore(a, a|b|c, backup)
+	o.check()
+	o.launch(d)
+	o.wipe(b, 0)
+	o.still = a | c // so b hears d first
+	o.pass(0)
+	o.still = 0
+	o.check()
+	if o.lineage(1) != o.lineage(0) || o.wrong != "" {
+		t.Errorf("b has the history %x, and the restored one is %x: %s", o.lineage(1), o.lineage(0), o.wrong)
+	}
+}
+
 // These sequences of TestOperators are rare.
 func TestRulesHoldInRareSequences(t *testing.T) {
 	for seed, story := range map[uint64]string{

@@ -12,7 +12,7 @@ type History struct {
 	Hosts   []uint32 // processors whose replicas have this history, in ascending order
 	Voters  []uint32 // the last set of voters in the newest log
 	Last    uint64   // index of the last entry in that log
-	Runs    bool     // whether a majority of the voters is in an open epoch
+	Runs    bool     // whether a majority of the voters is in an open epoch, and the history does not wait for its voters
 }
 
 // verdict is what a replica does about another history. If there are several, the greatest verdict counts.
@@ -29,6 +29,7 @@ const (
 // histories" in docs/replication.md.
 func (h *History) judge(self uint32, other *History) verdict {
 	votesThere := slices.Contains(other.Voters, self)
+	isLater := generation(other.Lineage) > generation(h.Lineage)
 	soleFounder := generation(h.Lineage) == 0 && slices.Equal(h.Voters, []uint32{self})
 	switch {
 	case !AreRivals(h.Lineage, other.Lineage):
@@ -39,19 +40,18 @@ func (h *History) judge(self uint32, other *History) verdict {
 		return goOn
 	case h.precedes(other):
 		return goOn
-	case generation(other.Lineage) > generation(h.Lineage):
-		return endNow
-	case other.precedes(h), votesThere && !h.Runs:
+	case other.precedes(h), !h.Runs && (votesThere || isLater):
 		return pauseThenEnd
 	}
 	return pause
 }
 
-// precedes reports whether h has precedence over a rival: it has seen more overrides and restores, or equally many, and
-// only the rival has a single voter.
+// precedes reports whether h has precedence over a rival. More overrides and restores speak for a history, and a single
+// voter speaks against it. So one command at one host cannot end a majority that runs.
 func (h *History) precedes(rival *History) bool {
-	order := cmp.Compare(generation(h.Lineage), generation(rival.Lineage))
-	return order > 0 || order == 0 && len(h.Voters) > 1 && len(rival.Voters) == 1
+	restores := cmp.Compare(generation(h.Lineage), generation(rival.Lineage))
+	voters := cmp.Compare(min(len(h.Voters), 2), min(len(rival.Voters), 2))
+	return restores+voters > 0
 }
 
 // conflict returns the error with which a replica of h ends because of a rival.

@@ -116,7 +116,7 @@ func (s *strangers) judge() {
 	l := s.ledger
 	own := History{
 		Lineage: l.Lineage, Hosts: []uint32{s.env.Self}, Voters: l.log.voters(), Last: l.log.last().index,
-		Runs: s.exchange.phase == open,
+		Runs: s.exchange.phase == open && !l.awaitsVoters(),
 	}
 	s.changed = false
 	s.verdict = goOn

@@ -36,7 +36,10 @@ var acts = []act{
 	}},
 	{"restore a new backup at", []sites{a}, func(o *operator, at sites) bool {
 		i := o.confirming.first()
-		return i >= 0 && o.beginHistories(at, o.reach(), func(int) trial.Disk { return o.hosts[i].Disk })
+		return i >= 0 && o.restore(at, o.reach(), o.hosts[i].Disk)
+	}},
+	{"restore the first backup beside the service at", []sites{a, d}, func(o *operator, at sites) bool {
+		return o.restore(at, at, o.backup)
 	}},
 	{"override at", []sites{a, d, a | b}, func(o *operator, at sites) bool {
 		return o.beginHistories(at, o.reach(), func(i int) trial.Disk { return o.hosts[i].Disk })
@@ -98,7 +101,13 @@ func (o *operator) reunite() bool {
 }
 
 func (o *operator) setVoters(set sites) bool {
-	i := o.confirming.first()
+	able := o.confirming
+	for i := range o.up().each {
+		if o.hosts[i].Core.AwaitsVoters() {
+			able |= 1 << i
+		}
+	}
+	i := able.first()
 	if i < 0 {
 		return false
 	}
@@ -106,6 +115,9 @@ func (o *operator) setVoters(set sites) bool {
 	if core := o.hosts[i].Core; core.VotersAre(ids) || core.SetVoters(o.now, ids) != nil {
 		return false
 	}
+	origin := o.origins[o.lineage(i)]
+	origin.vacant = false
+	o.origins[o.lineage(i)] = origin
 	o.touched(i)
 	return true
 }
@@ -136,8 +148,16 @@ func (o *operator) wipeOutOfReach(set, list sites) bool {
 	return true
 }
 
-func (o *operator) restoreFirst(at sites) bool {
-	return o.beginHistories(at, o.reach(), func(int) trial.Disk { return o.backup })
+func (o *operator) restoreFirst(at sites) bool { return o.restore(at, o.reach(), o.backup) }
+
+// restore is like beginHistories, but the histories wait for their voters if the backup had several.
+func (o *operator) restore(at, restarted sites, backup trial.Disk) bool {
+	count := replication.CountVoters(&backup.Snapshot)
+	for _, e := range backup.Log {
+		count.Add(&e)
+	}
+	_, _, voters := backup.End()
+	return o.replaceDisks(at, restarted, func(int) trial.Disk { return backup }, count, len(voters) > 1)
 }
 
 func (o *operator) importData(at sites) bool {
@@ -152,18 +172,23 @@ func (o *operator) imported(data int) trial.Disk {
 	return disk
 }
 
-// beginHistories overrides or restores at some sites. The other ones of those that are restarted get empty disks.
+// beginHistories overrides or imports at some sites. The other ones of those that are restarted get empty disks.
 func (o *operator) beginHistories(at, restarted sites, source func(site int) trial.Disk) bool {
+	return o.replaceDisks(at, restarted, source, replication.VoterCount{}, false)
+}
+
+func (o *operator) replaceDisks(at, restarted sites, source func(site int) trial.Disk, count replication.VoterCount, vacant bool) bool {
 	var disks [maxSites]trial.Disk
 	for i := range at.each {
 		disk := source(i)
 		disk.Log = slices.Clone(disk.Log)
 		from := o.origins[disk.Lineage]
 		w, err := replication.Override(&disk.Stored, []uint32{id(i)}, o.r.next())
+		count.AwaitVoters(&w)
 		if err != nil || !o.reach().has(i) || disk.Apply(&w) != nil {
 			return false
 		}
-		o.origins[w.Lineage] = origin{name: from.name, restores: from.restores + 1}
+		o.origins[w.Lineage] = origin{name: from.name, restores: from.restores + 1, vacant: vacant}
 		disks[i] = disk
 	}
 	o.stop(restarted)

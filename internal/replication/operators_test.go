@@ -2,6 +2,7 @@ package replication_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -28,13 +29,13 @@ func TestOperators(t *testing.T) {
 		}
 	}
 	t.Logf("%d sequences from seed %d on: %+v", *sequencesFlag, *seedFlag, sum)
-	if *sequencesFlag >= 200 && min(sum.Faults, sum.Warnings, sum.Pauses, sum.Ends, sum.Resumptions) == 0 {
+	if *sequencesFlag >= 200 && min(sum.Faults, sum.Warnings, sum.Pauses, sum.Ends, sum.Resumptions, sum.Waits) == 0 {
 		t.Errorf("the sequences have become too quiet to find anything: %+v", sum)
 	}
 }
 
 // outcomes counts what has happened in all sequences.
-type outcomes struct{ Acts, Faults, Foundings, Warnings, Pauses, Ends, Resumptions int }
+type outcomes struct{ Acts, Faults, Foundings, Warnings, Pauses, Ends, Resumptions, Waits int }
 
 const everyone = a | b | c | d | e
 
@@ -60,6 +61,7 @@ type operator struct {
 type origin struct {
 	name     string // names the founders or the imported data
 	restores int    // including overrides
+	vacant   bool   // whether it was restored from several voters, and the operator has not tried to set its voters since
 }
 
 func newOperator(seed uint64, count *outcomes) *operator {
@@ -243,7 +245,38 @@ func (o *operator) voters(i int, side sites) (voters []uint32, majority bool) {
 			n++
 		}
 	}
-	return voters, 2*n > len(voters)
+	return voters, 2*n > len(voters) && !o.waits(i, side)
+}
+
+// waits reports whether the history of site i waits for its voters, as far as the disks of a side tell.
+func (o *operator) waits(i int, side sites) bool {
+	for j := range (side & o.having(o.lineage(i))).each {
+		if disk := &o.hosts[j].Disk; disk.Counts && !disk.AwaitsVoters() {
+			return false
+		}
+	}
+	return true
+}
+
+// checkVacant checks a replica of a restored history whose voters were never set.
+func (o *operator) checkVacant(i int) {
+	core := o.hosts[i].Core
+	if o.confirming.has(i) || core.Ready() || !o.waits(i, everyone) {
+		o.fail("%s goes on after a restore, though nobody has set the voters", name(i))
+	}
+	for j := range (o.side(i) & o.up()).each {
+		for _, h := range o.hosts[j].Core.Status().OtherHistories {
+			if h.Lineage == o.lineage(i) && h.Runs {
+				o.fail("%s takes the history of %s for one that runs", name(j), name(i))
+			}
+		}
+	}
+	if s := core.Status(); s.Epoch != 0 && !core.Paused() {
+		o.count.Waits++
+		if !strings.Contains(s.Problem, "stampede replica voters") {
+			o.fail("%s does not name the command for which it waits: %s", name(i), s.Problem)
+		}
+	}
 }
 
 // write gives a command to each replica that takes one, and notes who confirms it.
@@ -279,6 +312,9 @@ func (o *operator) check() {
 	for i := range o.up().each {
 		for j := range (o.side(i) & o.up()).each {
 			o.checkPair(i, j)
+		}
+		if o.origins[o.lineage(i)].vacant {
+			o.checkVacant(i)
 		}
 	}
 	o.pass(5)
@@ -351,7 +387,7 @@ func (o *operator) checkStopped(i int) {
 			return
 		}
 		rival := o.origins[o.lineage(j)]
-		precedence := slices.Compare([]int{rival.restores, min(len(theirs), 2)}, []int{own.restores, min(len(voters), 2)})
+		precedence := cmp.Compare(rival.restores, own.restores) + cmp.Compare(min(len(theirs), 2), min(len(voters), 2))
 		mayPause = mayPause || runs && precedence >= 0
 		mayEnd = mayEnd || runs && (precedence > 0 || !hasMajority)
 	}

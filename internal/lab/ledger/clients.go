@@ -286,6 +286,9 @@ func (c *Clients) restore(path string) (last record, err error) {
 	}
 	defer r.Close()
 	if err = p.Start(ctx); err == nil {
+		err = r.SetVoters(ctx, 1)
+	}
+	if err == nil {
 		err = r.Read(ctx, func() { last = m.state.Command })
 	}
 	return last, err
