@@ -199,6 +199,26 @@ func TestVoterWithAnEarlierDirectoryWaitsForTheOtherCopy(t *testing.T) {
 	})
 }
 
+// Voter 3 has never seen 1 further than its earlier directory, so only 2 can tell.
+func TestEarlierDirectoryLosesNothingInAJointStart(t *testing.T) {
+	for _, delay := range []time.Duration{0, time.Millisecond, 30 * time.Millisecond, 300 * time.Millisecond} {
+		withFragileService(t, func(s *fragileService) {
+			s.stop(3)
+			earlier := s.copyOf(1)
+			s.count(1, 50)
+			s.kill(1, 2)
+			s.dirs[1] = earlier
+			s.open(1, nil)
+			time.Sleep(5 * time.Second)
+			s.open(3, nil)
+			time.Sleep(delay)
+			s.start(2)
+			s.count(3, 1)
+			s.wantLogged(1, "the directory is older than it has been")
+		})
+	}
+}
+
 func TestMajoritySufficesAgainAfterAllLogsWentBack(t *testing.T) {
 	withFragileService(t, func(s *fragileService) {
 		earlier := [4]string{1: s.copyOf(1), 2: s.copyOf(2), 3: s.copyOf(3)}

@@ -27,6 +27,23 @@ func TestFoundersListenForHalfASecond(t *testing.T) {
 	}
 }
 
+// The founders a, b and c have lost their disks. d has the data, has just started, and would wait for the absent voter e.
+func TestWaitForWitnessesHidesNoDataFromFounders(t *testing.T) {
+	o := newOperator(0, new(outcomes))
+	o.wipe(everyone, a|b|c)
+	o.check()
+	o.setVoters(everyone)
+	o.check()
+	o.stop(d | e)
+	o.wipe(a|b|c, a|b|c)
+	o.launch(d)
+	o.connect()
+	o.pass(0)
+	if problem := o.hosts[0].Core.Status().Problem; strings.Contains(problem, "listens") || o.wrong != "" {
+		t.Errorf("the founder has not heard of the data: %s %s", problem, o.wrong)
+	}
+}
+
 // Only d has the list of founders, and is none itself.
 func TestFoundersWithoutListListenToo(t *testing.T) {
 	for seed := range uint64(20) {

@@ -78,7 +78,7 @@ func (o *operator) stop(set sites) {
 func (o *operator) launch(set sites) {
 	for i := range set.each {
 		o.procs[i].up = true
-		o.hosts[i].Start(replication.Config{Founders: o.lists[i].ids(), Started: 1e12 + uint64(o.now/1e6)})
+		o.hosts[i].Start(replication.Config{Founders: o.lists[i].ids(), Started: 1e12 + uint64(o.now/1e6), AwaitWitnesses: true})
 		o.touched(i)
 	}
 }

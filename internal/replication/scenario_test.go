@@ -341,10 +341,9 @@ func TestOverride(t *testing.T) {
 		if s := w.hosts[3].Core.Status(); w.wrong != "" || len(s.Voters) != 2 {
 			t.Fatal(w.wrong, s)
 		}
-		w.hosts[1].MayPause, w.hosts[2].MayPause = true, true
+		w.hosts[1].MayPause = true
 		w.boot(1)
-		w.boot(2)
-		w.form(a | b | c | d)
+		w.form(a | b | d)
 		for end := w.now + 10e9; w.now < end && w.wrong == ""; w.now += 250e6 {
 			w.tick()
 			w.run(nil)
