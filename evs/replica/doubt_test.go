@@ -15,6 +15,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/replication/journal"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -166,6 +167,24 @@ func TestDoubtsAtAllVotersNeedNoOperator(t *testing.T) {
 		}
 		s.answered-- // A command whose write is torn everywhere was never answered.
 		s.start(1, 2, 3)
+		s.count(1, 1)
+	})
+}
+
+func TestSoleVoterWithADamagedEndNeedsAnOverride(t *testing.T) {
+	withFragileService(t, func(s *fragileService) {
+		testenv.Must(s.T, s.replicas[1].SetVoters(s.Context(), 1))
+		s.stop(2, 3)
+		s.count(1, 10)
+		s.kill(1)
+		s.flipBit(1)
+		_, err := replica.Open(s.Context(), s.cluster.Handle(1), counters{}, replica.Options{Name: "counters", Dir: s.dirs[1]})
+		if err == nil || !strings.Contains(err.Error(), "stampede replica override") {
+			s.Fatalf("Open: %v, want it to name the way on", err)
+		}
+		testenv.Must(s.T, journal.Override(s.dirs[1], "counters", 1, 7))
+		s.answered--
+		s.start(1)
 		s.count(1, 1)
 	})
 }

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"stampede/internal/replication"
@@ -136,6 +137,63 @@ func TestDoubtOutlastsAStartThatIsInterrupted(t *testing.T) {
 		}
 		if err == nil {
 			return
+		}
+	}
+}
+
+// newSoleVoter returns a bench whose last record, which begins at start, is that of a sole voter.
+func newSoleVoter(t *testing.T, bytes int) (b *doubtBench, start int64) {
+	b = &doubtBench{T: t, disk: newCrashDisk()}
+	var err error
+	b.j, _, err = open(t.Context(), b.disk, "dir", "service#1")
+	testenv.Must(t, err)
+	w, err := replication.Override(&replication.Stored{Snapshot: replication.SnapshotInfo{Index: 1}}, []uint32{1}, 7)
+	testenv.Must(t, err)
+	w.First = 1
+	testenv.Must(t, b.j.Write([]replication.Write{w}))
+	start = b.j.offset
+	w.First, w.Alone = 2, true
+	w.Entries = []replication.Entry{{Epoch: 1, Kind: replication.Commands, Body: slices.Repeat([]byte{'x'}, bytes)}}
+	testenv.Must(t, b.j.Write([]replication.Write{w}))
+	return b, start
+}
+
+func (b *doubtBench) openAsSoleVoter(d *crashDisk) error {
+	_, _, err := open(b.Context(), d, "dir", "service#1")
+	return err
+}
+
+func TestSoleVoterRefusesEachFlippedBitOfItsLastRecord(t *testing.T) {
+	b, start := newSoleVoter(t, 10)
+	for bit := start * 8; bit < b.j.offset*8; bit++ {
+		d := b.changed(func(log []byte) []byte { log[bit/8] ^= 1 << (bit % 8); return log })
+		for range 2 { // The first attempt must leave the evidence.
+			if err := b.openAsSoleVoter(d); err == nil || !strings.Contains(err.Error(), "stampede replica override") {
+				t.Fatalf("bit %d of the record: %v", bit-start*8, err)
+			}
+		}
+	}
+	if b.openAsSoleVoter(b.changed(func(log []byte) []byte { clear(log[start:]); return log })) == nil {
+		t.Error("zeros in place of the record and its receipt are accepted")
+	}
+}
+
+func TestSoleVoterGoesOnWithAnySectorsOfAnUnsyncedRecord(t *testing.T) {
+	const sector, sectors = 512, 6
+	b, start := newSoleVoter(t, (sectors-1)*sector)
+	for written := range 1 << sectors {
+		d := b.changed(func(log []byte) []byte {
+			before := slices.Concat(log[:start], appendEndMark(nil, b.j.salt, start), make([]byte, sectors*sector))
+			clear(log[b.j.offset+markBytes:]) // The receipt comes only after the sync.
+			for i := range sectors {
+				if written>>i&1 == 0 {
+					copy(log[i*sector:][:sector], before[i*sector:])
+				}
+			}
+			return log
+		})
+		if err := b.openAsSoleVoter(d); err != nil {
+			t.Errorf("with the sectors %06b: %v", written, err)
 		}
 	}
 }

@@ -1,0 +1,89 @@
+package journal
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"stampede/internal/replication"
+)
+
+// A broken last record leaves a doubt, which the other voters resolve. A sole voter has no others. It must go on if a
+// power failure has torn the record, and must not if the record was synced and damaged later, because then its commands
+// may have been answered. So after each sync, it writes a receipt behind the record's end mark:
+//
+//	record | end mark 8 | receipt 8
+//
+// The receipt is not synced, and the next record overwrites it. If it is there, the record's sync has ended. If it is
+// not, nothing follows: a power failure can lose it, and so can the damage.
+
+// receipt returns the receipt for the record at an offset. It equals the end mark that this record has overwritten.
+func receipt(salt uint64, offset int64) []byte { return appendEndMark(nil, salt, offset) }
+
+// writeReceipt is called when the record at j.offset is synced. An error only costs the receipt, and is ignored.
+func (j *Journal) writeReceipt(length int64) {
+	j.current.WriteAt(receipt(j.salt, j.offset), j.offset+length+markBytes)
+}
+
+// isDamaged reports whether a torn end has something that no power failure leaves. A power failure leaves each byte as it
+// was or as it was to become, so the record then begins with bytes of its mark and of the previous end mark.
+func (r *reader) isDamaged() (bool, error) {
+	rest := make([]byte, r.size-r.offset)
+	n, err := r.file.ReadAt(rest, r.offset)
+	if err != nil && err != io.EOF {
+		return false, err
+	}
+	first, later := rest[:min(n, markBytes)], rest[min(n, markBytes):n]
+	endMark := appendEndMark(nil, r.salt, r.offset)
+	for i, b := range first {
+		if b != endMark[i] && b != ^endMark[i] {
+			return true, nil
+		}
+	}
+	return bytes.Contains(later, receipt(r.salt, r.offset)), nil
+}
+
+// checkEnd returns an error if the directory is that of a sole voter, and has lost a record that may have been confirmed.
+func (c *contents) checkEnd(d disk, s *replication.Stored) error {
+	if !c.torn {
+		return nil
+	}
+	service, _, _ := strings.Cut(c.service, "#")
+	if _, _, voters := s.End(); len(voters) != 1 || c.service != replication.GroupOf(service, voters[0]) {
+		return nil
+	}
+	r, _, err := openReader(d, c.files[len(c.files)-1])
+	if err != nil {
+		return err
+	}
+	defer r.file.Close()
+	r.offset = c.valid
+	if isDamaged, err := r.isDamaged(); err != nil || !isDamaged {
+		return err
+	}
+	return fmt.Errorf("the end of %s is damaged from byte %d on, and this replica is the only voter, so answered commands may be lost. "+
+		"Keep a copy of the directory. To go on without them, run 'stampede replica override' with this directory, "+
+		"or with that of a replica that does not vote, if it has more entries", r.name, r.offset)
+}
+
+// Override makes the directory of a replica the beginning of a new history, with that replica as the only voter; see
+// replication.Override, also for random. Unlike Open, it accepts the loss of a damaged last record.
+func Override(path, service string, processor uint32, random uint64) error {
+	j, stored, err := openPath(context.Background(), path, replication.GroupOf(service, processor), acceptLoss)
+	if err != nil {
+		return err
+	}
+	w, err := replication.Override(&stored, []uint32{processor}, random)
+	if err == nil {
+		err = j.Write([]replication.Write{w})
+	}
+	return cmp.Or(err, j.Close())
+}
+
+// An endCheck decides whether a directory may be opened.
+type endCheck func(*contents, disk, *replication.Stored) error
+
+func acceptLoss(*contents, disk, *replication.Stored) error { return nil }
