@@ -1,12 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
 	"net"
 	"os"
 	"os/exec"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -88,6 +92,44 @@ func TestKill(t *testing.T) {
 		countAt((killed + 2) % 3)
 		replicas[killed] = begin(killed)
 		countAt(killed)
+	}
+}
+
+// Each command gets its result, or has no effect and loses its connection.
+func TestStopFinishesTheCommandsThatHaveBegun(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	bind := testenv.FreePorts(t, "127.0.0.1", 1)[0].String()
+	args := []string{"-id", "1", "-voters", "1", "-bind", bind, "-peers", bind, "-data", t.TempDir()}
+	p := start(t, args...)
+	var answered atomic.Int64
+	var clients sync.WaitGroup
+	for range 16 {
+		c := dial(t, p.address)
+		clients.Go(func() {
+			for in := bufio.NewReader(c.Conn); ; {
+				fmt.Fprint(c.Conn, "INCR n\r\n")
+				switch reply, err := in.ReadString('\n'); {
+				case err != nil:
+					return
+				case reply[0] == ':':
+					answered.Add(1)
+				case answered.Load() > 0:
+					t.Errorf("a command fails: %s", reply)
+				}
+			}
+		})
+	}
+	rig.Await(t, "the clients count", func() error {
+		if n := answered.Load(); n < 100 {
+			return fmt.Errorf("%d commands are answered", n)
+		}
+		return nil
+	})
+	p.Stop(t, syscall.SIGTERM)
+	clients.Wait()
+	if got, want := dial(t, start(t, args...).address).do(t, "INCRBY", "n", "0"), fmt.Sprintf(":%d\r\n", answered.Load()); got != want {
+		t.Errorf("the count is %q, want %q", got, want)
 	}
 }
 

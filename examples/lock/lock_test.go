@@ -115,6 +115,38 @@ func (c *cluster) want(status int, token uint64, id evs.ProcessorID, path, body 
 	}
 }
 
+// The service begins at version 0, whose tokens count from 1, and a voter that pauses keeps it there.
+func TestNewServiceGivesNoTokenBeforeItsSwitch(t *testing.T) {
+	for delay := time.Duration(0); delay < 3*time.Millisecond; delay += 200 * time.Microsecond {
+		evstest.Run(t, func(t *testing.T, net *evstest.Cluster) {
+			c := &cluster{Cluster: net, t: t, servers: map[evs.ProcessorID]*server{}, version: defaultVersion}
+			c.Disturb(evstest.Faults{Delay: 200 * time.Microsecond})
+			for id := evs.ProcessorID(1); id <= 3; id++ {
+				c.Handle(id).Close()
+			}
+			time.Sleep(2 * time.Second)
+			earlier := uint64(time.Now().Add(-time.Minute).UnixMicro())
+			for id := evs.ProcessorID(1); id <= 3; id++ {
+				c.start(id)
+			}
+			time.Sleep(delay)
+			c.Pause(3*time.Second, 3)
+			if status, r := c.post(2, "/locks/x/acquire", `{"holder": "a", "ttl_ms": 10000}`); status != http.StatusOK || r.Token <= earlier {
+				t.Errorf("with a pause after %v: status %d and token %d", delay, status, r.Token)
+			}
+		})
+	}
+}
+
+func TestStopSendsAWaitingClientElsewhere(t *testing.T) {
+	run(t, func(c *cluster) {
+		c.want(http.StatusOK, 1, 1, "/locks/x/acquire", `{"holder": "a", "ttl_ms": 60000}`)
+		c.servers[1].stopping = make(chan struct{})
+		time.AfterFunc(time.Second, func() { close(c.servers[1].stopping) })
+		c.want(http.StatusServiceUnavailable, 0, 1, "/locks/x/acquire", `{"holder": "b", "ttl_ms": 1000, "wait_ms": 30000}`)
+	})
+}
+
 // A lease outlives the replica that gave it, ends when its holder is silent, and is renewed at any replica.
 func TestLease(t *testing.T) {
 	run(t, func(c *cluster) {
