@@ -23,19 +23,17 @@ type Clock struct {
 	mu       sync.Mutex
 	clocks   map[evs.ProcessorID]time.Time // what each replica's clock showed when this Clock started, computed from its latest report
 	hasOther bool                          // whether another replica has ever reported its time
-	joined   time.Time                     // time since which other processors are present; zero while this one is alone
 }
 
 // Now returns the time. Right after the start it waits until another replica has told its time, up to a second. After that it returns the zero
-// time until another processor is there: the clock of this host may be wrong. Only a replica that is the only voter needs no other.
+// time until one has: the clock of this host may be wrong. Only a replica that is the only voter needs no other.
 func (c *Clock) Now() time.Time {
 	if c.settled != nil {
 		<-c.settled
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	// Replicas of old versions do not report their time, so it is enough that another processor has been present for a second.
-	if c.only != nil && !c.hasOther && (c.joined.IsZero() || time.Since(c.joined) < time.Second) && !c.only() {
+	if c.only != nil && !c.hasOther && !c.only() {
 		return time.Time{}
 	}
 	if len(c.clocks) == 0 {
@@ -120,11 +118,7 @@ func (c *Clock) keep(members []evs.Member) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(members) == 1 {
-		c.joined = time.Time{}
 		return
-	}
-	if c.joined.IsZero() {
-		c.joined = time.Now()
 	}
 	maps.DeleteFunc(c.clocks, func(id evs.ProcessorID, _ time.Time) bool {
 		return !slices.ContainsFunc(members, func(m evs.Member) bool { return m.ID == id })
