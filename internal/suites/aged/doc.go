@@ -4,5 +4,5 @@
 //
 //	go test ./internal/suites/aged -run - -bench . -benchtime 1x
 //
-// It also tests that a host with a daemon needs no more memory after a long life than after a short one.
+// It also tests that a host with a daemon needs no more memory after a long life than after a short one, and that no goroutine leaks.
 package aged

@@ -23,7 +23,7 @@ const backUpVariable = "AGED_TEST_BACK_UP"
 func TestMain(m *testing.M) {
 	dir := os.Getenv(backUpVariable)
 	if dir == "" {
-		os.Exit(testenv.Run(m))
+		os.Exit(max(testenv.Run(m), reportLeakedGoroutines()))
 	}
 	err := syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Cur: maxDescriptors, Max: maxDescriptors})
 	if err == nil {
