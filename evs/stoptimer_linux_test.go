@@ -34,6 +34,7 @@ func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 	p, err := start(t.Context(), configs(t, 1, unicast)[0]) // testContext has a timer
 	must(t, err)
 	defer p.Close()
+	p.StopWatcher() // Its ticker would end each such stop after a second.
 	const futexWait, futexWake = 128, 129 // of a private futex
 	var blocks atomic.Uint32
 	var ended atomic.Bool
