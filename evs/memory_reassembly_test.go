@@ -34,7 +34,7 @@ func TestReassemblyPoolKeepsItsSizeAcrossConfigurationChanges(t *testing.T) {
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		start := func(id evs.ProcessorID, g evs.Group) (*evs.Processor, *evs.Handle) {
 			config := c.Config(id)
-			config.Compress = evs.CompressS2
+			config.Compress = evs.CompressZstd
 			p, handles := startLimited(t, config, evs.Limits{MaxMessageBytes: size, HistoryBytes: 3 << 20, ReassemblyBytes: poolBytes}, g)
 			return p, handles[0]
 		}

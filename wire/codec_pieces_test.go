@@ -19,7 +19,7 @@ func TestLongMessageIsOneS2BlockWithinItsGreatestLength(t *testing.T) {
 	}{
 		{"noise with a last piece of one byte", noise, MaxEncodedLen(len(noise))},
 		{"noise in whole pieces", noise[1:], MaxEncodedLen(len(noise) - 1)},
-		{"repeats", repeats, 10_000},
+		{"repeats", repeats, len(repeats) / 19},
 	} {
 		room := make([]byte, 0, MaxEncodedLen(len(c.src)))
 		coded := new(Encoder).Encode(room, c.src, CodecS2)
