@@ -3,8 +3,7 @@ package wire
 import "net/netip"
 
 // Note is what the sender of a Join says about its settings, so that the others can compare them with their own. It takes
-// the place of the address in the sender's own row, which release 0.18.0 leaves empty and ignores: Digest is the IPv4
-// address, and Expected the port.
+// the place of the address in the sender's own row: Digest is the IPv4 address, and Expected the port.
 type Note struct {
 	// Expected is the number of processors that the sender expects. It is 0 if the sender's hosts come from corosync.conf.
 	Expected uint16

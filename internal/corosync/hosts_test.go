@@ -13,7 +13,7 @@ import (
 // withEntry returns settings in which no host is at its listed address, and host 2 has this entry.
 func withEntry(entry string) Settings {
 	elsewhere := []netip.Addr{netip.MustParseAddr("192.0.2.9")}
-	return Settings{Nodes: []Node{{ID: 1, Links: elsewhere, Entry: "first"}, {ID: 2, Links: elsewhere, Entry: entry, HasName: true}}}
+	return Settings{Nodes: []Node{{ID: 1, Links: elsewhere, Entry: "first"}, {ID: 2, Links: elsewhere, Entry: entry}}}
 }
 
 // Host 2 runs with a file in which it has another name than in that of host 1.

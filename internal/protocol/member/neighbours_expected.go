@@ -11,7 +11,7 @@ import (
 
 // Members that expect different processors can disagree about the quorum (votes.go), so operators are told of them. The
 // setting changes during a configuration, and therefore travels in Joins and Beacons, as a wire.Note. Nothing is known
-// of a member that expects nobody, is fenced, or runs release 0.18.0.
+// of a member that expects nobody, or is fenced.
 
 // expectationOf returns the note that describes a setting. It is zero if nobody is expected.
 func expectationOf(v Voters) wire.Note {
