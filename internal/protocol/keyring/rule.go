@@ -32,7 +32,8 @@ func (r *Ring) Step(others []Host, expected int) (changed bool) {
 
 // TryOtherKey makes a processor that hears nobody seal with the other key of its file, and reports whether it does. Call it
 // now and then while datagrams arrive that no valid key opens. Hosts with the files CB and BA have a key in common, but
-// cannot tell each other so while they seal with C and A.
+// cannot tell each other so while they seal with C and A. Two groups of such hosts stay apart until their files are equal,
+// because a group that tried its other key could be made to use the old one by any stranger.
 func (r *Ring) TryOtherKey(others []Host) bool {
 	hearsSomebody := slices.ContainsFunc(others, func(h Host) bool { return h.Member || h.Heard })
 	valid := r.Valid()
