@@ -181,24 +181,25 @@ func TestNewReplicaTurnsFromAbandonedHistory(t *testing.T) {
 	}
 }
 
-// A restored voter sends no Durable, so only its Promise shows b that it should leave the old minority d.
+// A restored voter sends no Durable, so only its Promise shows e that it should leave the old history of d.
 func TestNewReplicaTurnsToARestoredHistory(t *testing.T) {
 	o := newOperator(0, new(outcomes))
 	o.wipe(everyone, a|b|c)
 	o.check()
 	backup := o.hosts[0].Disk
-	o.off = d | e
+	o.off = b | c | d | e
 	o.stop(o.off)
-	o.restore(a, a|b|c, backup)
+	o.restore(a, a, backup)
 	o.check()
+	o.off = b | c
 	o.launch(d)
-	o.wipe(b, 0)
-	o.still = a | c // so b hears d first
+	o.wipe(e, 0)
+	o.still = a // so e hears d first
 	o.pass(0)
 	o.still = 0
 	o.check()
-	if o.lineage(1) != o.lineage(0) || o.wrong != "" {
-		t.Errorf("b has the history %x, and the restored one is %x: %s", o.lineage(1), o.lineage(0), o.wrong)
+	if o.lineage(4) != o.lineage(0) || o.wrong != "" {
+		t.Errorf("e has the history %x, and the restored one is %x: %s", o.lineage(4), o.lineage(0), o.wrong)
 	}
 }
 
