@@ -166,41 +166,7 @@ func sectionOf(results []Result) webpage.Section {
 			s.Charts = append(s.Charts, c.Split()...)
 		}
 	}
-	t := webpage.Table{Title: "Runs", Text: aboutMedians(rows)}
-	// The median of the repetitions' ratios is not the quotient of the medians, and would seem to contradict them.
-	repeated := slices.ContainsFunc(rows, func(r row) bool { return r.runs > 1 })
-	columns := summaryColumns(rows, !repeated)
-	if !repeated {
-		columns = filter(columns, func(c column) bool { return c.head != rateRange.head && c.head != maxGap.head })
-	}
-	if !slices.ContainsFunc(rows, func(r row) bool { return r.Guarantee != Default().Guarantee && r.Guarantee != none }) {
-		columns = filter(columns, func(c column) bool { return c.head != "guarantee" }) // The page is short of width.
-	}
-	at := slices.IndexFunc(columns, func(c column) bool { return c.head == p99.head })
-	columns = slices.Insert(columns, at+1, briefP999)
-	columns = slices.Insert(columns, len(columns)-1, figure("CPU", 0, span, func(r *row) float64 { return r.CPUNsPerDelivery / 1e3 }))
-	withUnits := map[string]column{p50.head: briefP50, p99.head: briefP99, maxColumn.head: briefMax}
-	for i, c := range columns {
-		if readable, ok := withUnits[c.head]; ok {
-			columns[i] = readable
-		}
-		t.Head = append(t.Head, columns[i].head)
-	}
-	var runs []Scenario
-	for i := range rows {
-		runs = append(runs, rows[i].Scenario)
-		for _, cells := range rows[i].cells(columns) {
-			if n := slices.Index(cells, any(rows[i].Engine)); n >= 0 {
-				cells[n] = rows[i].engineLabel()
-			}
-			if rows[i].RateNotReached {
-				cells[slices.Index(t.Head, briefP50.head)] = "rate not reached"
-			}
-			t.Rows = append(t.Rows, pageCells(cells))
-		}
-	}
-	t.Text += ". " + whatIsTimed(runs) + " CPU is the processor time of one delivery."
-	s.Tables = append(s.Tables, t)
+	s.Tables = runTables(rows)
 	notes := webpage.Table{Title: "Notes", Head: []string{"run", "note"}}
 	for _, r := range rows {
 		for _, note := range append(r.notesOfAll(), figureNotesOf(r.repetitions)...) {
@@ -211,4 +177,52 @@ func sectionOf(results []Result) webpage.Section {
 		s.Tables = append(s.Tables, notes)
 	}
 	return s
+}
+
+// runTables returns a table of the throughput and one of the latency, because all columns together are too wide for a page.
+func runTables(rows []row) []webpage.Table {
+	// The median of the repetitions' ratios is not the quotient of the medians, and would seem to contradict them.
+	repeated := slices.ContainsFunc(rows, func(r row) bool { return r.runs > 1 })
+	columns := filter(summaryColumns(rows, !repeated), func(c column) bool {
+		return !slices.Contains(latencyHeads, c.head) && (repeated || c.head != rateRange.head && c.head != maxGap.head)
+	})
+	columns = slices.Insert(columns, len(columns)-1, figure("CPU", 0, span, func(r *row) float64 { return r.CPUNsPerDelivery / 1e3 }))
+	throughput := pageTable("Runs", columns, rows)
+	throughput.Text = aboutMedians(rows) + ". CPU is the processor time of one delivery."
+
+	median := briefP50
+	median.cell = func(r *row) string {
+		if r.RateNotReached {
+			return "rate not reached"
+		}
+		return briefP50.cell(r)
+	}
+	subject := subjectColumns(nil)
+	latency := pageTable("Latency of the runs", append(subject[:len(subject)-1], median, briefP99, briefP999, briefMax, timedColumn), rows)
+	var runs []Scenario
+	for i := range rows {
+		runs = append(runs, rows[i].Scenario)
+	}
+	latency.Text = whatIsTimed(runs)
+	return []webpage.Table{throughput, latency}
+}
+
+func pageTable(title string, columns []column, rows []row) webpage.Table {
+	t := webpage.Table{Title: title}
+	for _, c := range columns {
+		t.Head = append(t.Head, c.head)
+	}
+	for i := range rows {
+		lines := rows[i].cells(columns)
+		if !slices.Contains(t.Head, briefP50.head) { // A second line has only latencies.
+			lines = lines[:1]
+		}
+		for _, cells := range lines {
+			if n := slices.Index(cells, any(rows[i].Engine)); n >= 0 {
+				cells[n] = rows[i].engineLabel()
+			}
+			t.Rows = append(t.Rows, pageCells(cells))
+		}
+	}
+	return t
 }

@@ -71,7 +71,7 @@ func TestReportHasOnlyRatiosThatAreQuotientsOfItsFigures(t *testing.T) {
 
 func TestReportGivesEachLatencyItsUnit(t *testing.T) {
 	r := resultOf(Default().named(), 1000, 1_179_549.2)
-	if row := fmt.Sprint(sectionOf([]Result{r}).Tables[0].Rows); !strings.Contains(row, "1.18 s") || strings.Contains(row, "1179549") {
+	if row := fmt.Sprint(sectionOf([]Result{r}).Tables[1].Rows); !strings.Contains(row, "1.18 s") || strings.Contains(row, "1179549") {
 		t.Error(row)
 	}
 }
