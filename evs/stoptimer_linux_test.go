@@ -35,6 +35,7 @@ func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 	must(t, err)
 	defer p.Close()
 	p.StopWatcher() // Its ticker would end each such stop after a second.
+
 	const futexWait, futexWake = 128, 129 // of a private futex
 	var blocks atomic.Uint32
 	var ended atomic.Bool

@@ -205,7 +205,7 @@ func TestSlowRecvIsToldOfHold(t *testing.T) {
 		}
 		return true
 	})
-	if o := g.end(t); o.status != failed || !strings.Contains(o.stderr, "--hold") {
+	if o := g.end(t); o.status != noDaemon || !strings.Contains(o.stderr, "--hold") {
 		t.Errorf("status %d: %s", o.status, o.stderr)
 	}
 }
