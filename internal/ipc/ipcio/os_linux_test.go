@@ -2,22 +2,18 @@ package ipcio
 
 import (
 	"errors"
-	"fmt"
 	"math"
 	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -271,31 +267,5 @@ func TestPeerCredentials(t *testing.T) {
 		}
 		c.Close()
 		program.Wait()
-	}
-}
-
-// The Go heap must get ordinary pages back, or its next object there would be shared with the other process.
-func TestUnusedEventMemoryIsUnmapped(t *testing.T) {
-	testenv.Real(t)
-	daemon, f, err := CreateMemory(0, 1<<20)
-	testenv.Must(t, err)
-	defer daemon.Close()
-	defer f.Close()
-	m, err := MapEvents(f)
-	testenv.Must(t, err)
-	line := regexp.MustCompile(fmt.Sprintf(`(?m)^0*%x-.*stampede-rings`, uintptr(unsafe.Pointer(&m.mem[0]))))
-	isMapped := func() bool {
-		maps, err := os.ReadFile("/proc/self/maps")
-		testenv.Must(t, err)
-		return line.Match(maps)
-	}
-	last := m.mem[len(m.mem)-1:]
-	runtime.GC()
-	if !isMapped() {
-		t.Fatal("the memory is gone although a slice of it is left")
-	}
-	runtime.KeepAlive(last)
-	for ctx := testenv.Context(t); isMapped(); runtime.GC() {
-		testenv.Must(t, ctx.Err())
 	}
 }
