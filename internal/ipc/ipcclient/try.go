@@ -7,11 +7,13 @@ import (
 	"stampede/internal/ipc"
 )
 
-// A send that must not block still succeeds only when its message is written, like one that may. Four rules keep long
+// A send that must not block still succeeds only when its message is written, like one that may. Five rules keep long
 // messages, and those that share a connection with a flood, from being refused for ever:
 //
 //   - The daemon's limit for the request ring only keeps the delay short. A long message, or one whose turn has come,
 //     overdraws that limit if the ring has room.
+//   - If its turn has come while buf is empty and the ring or socket is too full, it is refused, and other such sends leave
+//     room for its retry. So an event loop that has a connection to itself does not wait.
 //   - A message that is longer than the whole ring or socket is begun when the daemon has read everything before it. The
 //     daemon then reads it even while the cluster is busy, as it does for the C libraries.
 //   - If a part is left all the same, the send waits briefly for the daemon to read, and otherwise withdraws the message.
@@ -19,7 +21,7 @@ import (
 //     stop a flood until each next try. Now that costs the flood little, because the daemon is known to have a backlog.
 
 const (
-	// tryPatience is how long such a send waits, for each MiB of its message. A reservation lapses after the same
+	// tryPatience is how long such a send waits, for each MiB of its message. A reservation or a hold lapses after the same
 	// time without a retry.
 	tryPatience = 100 * time.Millisecond
 	// wholeWriteBytes is the length up to which a socket of Linux takes all of a write, or nothing.
@@ -28,14 +30,10 @@ const (
 
 // mayTry reports whether a send that must not block may begin a record of size bytes, while buf is empty. The lock is held.
 func (o *outgoing) mayTry(size int) bool {
-	size += ipc.TrailerBytes
-	if o.ring == nil {
-		if size <= wholeWriteBytes { // Only the write shows whether the socket is full.
-			return true
-		}
-		unread := o.direct.Unread()
-		return unread == 0 || unread+size <= socketBytes
+	if o.ring == nil { // For a short record, only the write shows whether the socket is full.
+		return size+ipc.TrailerBytes <= wholeWriteBytes || o.fits(min(size, socketBytes-ipc.TrailerBytes))
 	}
+	size += ipc.TrailerBytes
 	room, err := o.ring.Room(size)
 	if err != nil || room >= size { // The write reports the error.
 		return true
@@ -51,11 +49,35 @@ func (c *Conn) HasRoom(size int) bool {
 	if o.err != nil || o.closed { // The ring may be gone.
 		return false
 	}
-	capacity := socketBytes
-	if o.ring != nil {
-		capacity = o.ring.Size()
+	return size+ipc.TrailerBytes <= o.capacity() && o.hasRoom(size, false)
+}
+
+// capacity returns how many bytes the empty ring or socket takes.
+func (o *outgoing) capacity() int {
+	if o.ring == nil {
+		return socketBytes
 	}
-	return size+ipc.TrailerBytes <= capacity && o.hasRoom(size, false)
+	return o.ring.Size()
+}
+
+// fits reports whether the ring or socket has free bytes for a record of size bytes, whatever the daemon's limit is.
+// The lock is held.
+func (o *outgoing) fits(size int) bool {
+	if o.ring == nil {
+		return size+ipc.TrailerBytes <= socketBytes-o.direct.Unread()
+	}
+	return size+ipc.TrailerBytes <= o.ring.Free()
+}
+
+// hold notes that a record of size bytes is refused because it does not fit. If its turn has come, it keeps that, and the
+// other sends that must not block leave room for it. The lock is held.
+func (o *outgoing) hold(size int) {
+	kind := kindOf(size, false)
+	o.turns.refused |= kind
+	if o.turns.overtaken&kind != 0 {
+		o.held = size
+		o.restartLapse()
+	}
 }
 
 // finishTry decides about the message of a send that must not block, whose record of size bytes is the last in buf. isAlone
@@ -81,6 +103,10 @@ func (o *outgoing) finishTry(size, mark int, isAlone bool) error {
 // reserve makes all other senders wait until a record like a refused one of size bytes has found room. The lock is held.
 func (o *outgoing) reserve(size int) {
 	o.reserved = kindOf(size, false)
+	o.restartLapse()
+}
+
+func (o *outgoing) restartLapse() {
 	if o.lapse != nil {
 		o.lapse.Reset(tryPatience)
 		return
@@ -107,5 +133,6 @@ func (o *outgoing) admitReserved(size int, wait bool) error {
 
 func (o *outgoing) endReservation() {
 	o.reserved = 0
+	o.held = 0
 	o.lines.beginRound()
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"stampede/internal/ipc"
 	"stampede/internal/ipc/ipcio"
@@ -35,6 +36,7 @@ func newRingRig(t *testing.T) *ringRig {
 		}
 		memory.Close()
 	})
+	doorbells.SetWriteBuffer(socketBytes) // It carries the requests if a test takes the ring away.
 	raw, err := doorbells.SyscallConn()
 	testenv.Must(t, err)
 	r := &ringRig{t: t}
@@ -179,6 +181,78 @@ func TestReservationLapsesWithoutARetry(t *testing.T) {
 		testenv.Must(t, <-second)
 		if got := r.messages(); !slices.Equal(got, []int{2 * testRingBytes, 10}) {
 			t.Errorf("the daemon has %d", got)
+		}
+	})
+}
+
+// try is send for a sender that must not block. It fails the test if the call waits.
+func (r *ringRig) try(size int) error {
+	begun := time.Now()
+	request := ipc.Request{Op: ipc.OpMcast, Groups: oneGroup, Body: zeros[:size]}
+	_, err := r.mcast(r.t.Context(), false, &request, nil, ipc.RequestSize(len(oneGroup), size))
+	if waited := time.Since(begun); waited > 0 {
+		r.t.Errorf("a message of %d bytes has waited for %v", size, waited)
+	}
+	return err
+}
+
+// An event loop that has a connection to itself never waits for a daemon that has stopped reading.
+func TestTryOfMixedLengthsNeverWaits(t *testing.T) {
+	for _, transport := range []string{"ring", "socket"} {
+		synctest.Test(t, func(t *testing.T) {
+			r, sizes := newRingRig(t), []int{testRingBytes / 3, testRingBytes / 10, 10}
+			if transport == "socket" {
+				r.ring = nil
+				sizes = []int{100_000, 10}
+			}
+			var err error
+			for i := range 10_000 {
+				err = r.try(sizes[i%len(sizes)])
+			}
+			if err != ErrQueueFull {
+				t.Errorf("%s: the last call returns %v", transport, err)
+			}
+		})
+	}
+}
+
+// The daemon frees too little at a time for the long message, and the short ones would take all of that.
+func TestShortTriesLeaveRoomForALongOne(t *testing.T) {
+	const short, long = 10, testRingBytes / 2
+	synctest.Test(t, func(t *testing.T) {
+		r := newRingRig(t)
+		fill := func() (sent int) {
+			for r.try(short) == nil {
+				sent++
+			}
+			return sent
+		}
+		readALittle := func() {
+			r.daemon.Take(testRingBytes / 8)
+			r.daemon.Grant(testRingBytes)
+		}
+		fill()
+		for tries := 0; r.try(long) != nil; tries++ {
+			if tries == 10 {
+				t.Fatal("the long message starves")
+			}
+			readALittle()
+			fill()
+		}
+
+		// Now the program drops a long message whose turn has come.
+		for r.held == 0 {
+			r.try(long)
+			readALittle()
+			fill()
+		}
+		r.grant(testRingBytes)
+		if fill() == 0 {
+			t.Error("short messages are refused, although the ring has room for both")
+		}
+		synctest.Sleep(tryPatience)
+		if fill() == 0 {
+			t.Error("the room is still held")
 		}
 	})
 }
