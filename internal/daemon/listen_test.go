@@ -45,6 +45,29 @@ func TestSocketHasItsMode(t *testing.T) {
 	wg.Wait()
 }
 
+// A program that connects while the socket gets its group is told to try again. Anybody else gets no connection.
+func TestSocketListensOnlyWithItsGroupAndMode(t *testing.T) {
+	testenv.Real(t)
+	o := &Options{Socket: filepath.Join(t.TempDir(), "s"), Mode: 0o660, UID: -1, GID: os.Getegid()}
+	mode := func() os.FileMode {
+		info, err := os.Lstat(o.Socket)
+		must(t, err)
+		return info.Mode().Perm()
+	}
+	file, err := bind(o)
+	must(t, err)
+	defer file.Close()
+	if _, err := evs.Dial(testContext(t), o.Socket, evs.HandleOptions{}); !evs.Temporary(err) || mode()&0o002 == 0 {
+		t.Errorf("before the socket has its group, it has mode %o, and Dial returns %v", mode(), err)
+	}
+	l, err := listenOn(file, o)
+	must(t, err)
+	defer l.Close()
+	if checkUnused(o.Socket) == nil || mode() != o.Mode {
+		t.Errorf("the socket does not listen, or has mode %o", mode())
+	}
+}
+
 // TestSocketIsMadeAgain: after somebody has removed the directory of the socket, programs can
 // connect again, and those that were connected do not notice.
 //
