@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net"
 	"os"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"stampede/evs"
 	"stampede/internal/ipc"
@@ -56,6 +59,23 @@ func TestDialTellsWhetherToDialAgain(t *testing.T) {
 		} {
 			if evs.Temporary(err) {
 				t.Errorf("%v is temporary", err)
+			}
+		}
+	})
+}
+
+// A daemon that starts listens before it answers. A loop may give each Dial a deadline, or all of them the same one.
+func TestDeadlineOfDialIsTemporaryOnce(t *testing.T) {
+	bubble.Run(t, func(t *testing.T) {
+		socket := filepath.Join(t.TempDir(), "s")
+		l, err := net.Listen("unix", socket)
+		must(t, err)
+		defer l.Close()
+		ctx, cancel := context.WithTimeout(testContext(t), time.Second)
+		defer cancel()
+		for _, want := range []bool{true, false} {
+			if _, err := evs.Dial(ctx, socket, evs.HandleOptions{}); !errors.Is(err, context.DeadlineExceeded) || evs.Temporary(err) != want {
+				t.Errorf("Dial returns %v, want that Temporary is %v", err, want)
 			}
 		}
 	})

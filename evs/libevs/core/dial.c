@@ -100,6 +100,8 @@ cs_error_t dial(struct connection *c, const char *path)
 			error_set(c, "no daemon runs at %s: start one, for example with stampede daemon --dev, or set STAMPEDE_SOCKET", path);
 		else
 			error_set(c, "cannot connect to the daemon at %s: %s", path, strerror(error));
+		if (error == ENOTDIR || error == ELOOP || error == EPROTOTYPE) /* No daemon can ever listen there. */
+			return CS_ERR_INVALID_PARAM;
 		return error == EACCES || error == EPERM ? CS_ERR_SECURITY : CS_ERR_TRY_AGAIN;
 	}
 	return CS_OK;

@@ -1,6 +1,7 @@
 package ipcclient
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -48,6 +49,20 @@ var (
 	errNoDaemon          = errors.New("evs: no daemon listens")
 	errDaemonFull        = errors.New("evs: daemon: too many clients")
 )
+
+// lateError is the end of Dial's deadline at a daemon that starts or hangs. A deadline that had passed before the call is
+// no such error, so it ends a loop around Temporary.
+type lateError struct{ error }
+
+func (e lateError) Unwrap() []error { return []error{e.error, errNoDaemon} }
+
+// unanswered returns the error of Dial for one that has ended its wait for the daemon.
+func unanswered(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return lateError{err}
+	}
+	return err
+}
 
 // errUntaken is the error of Close if the daemon may not have all messages that were sent.
 var errUntaken error = endError{errors.New("evs: messages may be lost: the daemon has ended or hangs, and has not confirmed all of them")}
