@@ -90,10 +90,12 @@ func (c *client) disconnect(status ipc.Status, text string) { c.beginDisconnect(
 
 // beginDisconnect is the part of disconnect that does not block, after which no other reason can reach the program. It returns the rest.
 //
-// A program that is too slow, or that an operator disconnects, has sent its messages by right. So the daemon still takes them.
+// A program that is too slow, loses a right, or is disconnected by an operator has sent its messages by right. So the daemon
+// still takes them, unless the present policy refuses one.
 func (c *client) beginDisconnect(status ipc.Status, text string) (rest func()) {
 	target := stateClosed
-	if (status == ipc.StatusSlow || status == ipc.StatusDisconnected) && c.canSend() && ipcio.CanSeal {
+	keepsSends := status == ipc.StatusSlow || status == ipc.StatusDenied || status == ipc.StatusDisconnected
+	if keepsSends && c.canSend() && ipcio.CanSeal {
 		target = stateDismissed
 	}
 	from, to := c.end.advance(target)
@@ -132,7 +134,7 @@ func (c *client) beginDisconnect(status ipc.Status, text string) (rest func()) {
 func (c *client) closeRequests() {
 	switch {
 	case !c.welcomed.Load():
-	case c.events == nil && c.s.stopping.Load():
+	case c.awaitsResultOfStop():
 		c.keepOpenUntilReleased()
 	case c.handle != nil && c.ring == nil && ipcio.HasInput(c.conn):
 		c.end.noteLoss(lossUnread)
@@ -147,6 +149,9 @@ func (c *client) sendBye(status ipc.Status, text string) {
 	if c.end.loss() == lossDeferred || friend.Of(c.s.p).HasLostMessages() { // Only a flush shows that a message is not among those.
 		a.Flags = ipc.MayHaveLost
 		a.Number = c.flushed.Load()
+	}
+	if c.awaitsResultOfStop() {
+		a.Flags |= ipc.ResultFollows
 	}
 	c.write(a.AppendTo(nil))
 }

@@ -8,9 +8,9 @@ import "sync/atomic"
 //
 //	serving ──> sealed or departed ──> drained ──> closed      the daemon stops
 //	serving ─────────────────────────> drained ──> closed      the program ends
-//	serving ──> dismissed ───────────────────────> closed      the program is too slow, or an operator disconnects it
+//	serving ──> dismissed ───────────────────────> closed      the program is too slow, loses a right, or is disconnected
 //
-// Every state also leads straight to closed: if the program breaks the protocol or loses a right, or a stop runs out of time.
+// Every state also leads straight to closed: if the program breaks the protocol, a message is refused, or a stop runs out of time.
 
 // clientState is how far a client's connection has come towards its end. It only grows.
 type clientState uint32

@@ -30,6 +30,7 @@ type Control struct {
 	address string
 	answers *ipc.Buffer
 	lastID  uint32
+	end     error // result of WaitEnd if the connection ends now; each bye replaces it
 }
 
 // DialControl connects to the daemon that listens on a unix socket. Operators see the
@@ -39,7 +40,7 @@ func DialControl(ctx context.Context, address, name string) (*Control, error) {
 	if err != nil {
 		return nil, Explain(address, err)
 	}
-	c := &Control{conn: conn, address: address, answers: ipc.NewBuffer(ipc.MaxAnswerBytes)}
+	c := &Control{conn: conn, address: address, answers: ipc.NewBuffer(ipc.MaxAnswerBytes), end: errStopKilled}
 	hello := ipc.Hello{MinVersion: ipc.Version, MaxVersion: ipc.Version, Name: name}
 	body, err := c.ask(ctx, &ipc.Request{Op: ipc.OpHello, Flags: ipc.FlagControl, Body: hello.AppendTo(nil)})
 	var w ipc.Welcome
@@ -76,12 +77,15 @@ func (c *Control) Command(ctx context.Context, text string) ([]byte, error) {
 	return c.ask(ctx, &ipc.Request{Op: ipc.OpCommand, Body: []byte(text)})
 }
 
-// errStopLost is the result of a stop that could not confirm the delivery of all messages.
-var errStopLost = errors.New("the daemon has ended, but the last messages from or to its programs may be lost: see its log")
+// These are the results of a stop that has not confirmed the delivery of all messages.
+var (
+	errStopLost   = errors.New("the daemon has ended, but the last messages from or to its programs may be lost: see its log")
+	errStopKilled = errors.New("the daemon was killed or has crashed before its stop was complete, so messages may be lost: see its log")
+)
 
-// WaitEnd waits until the daemon has ended. It returns an error if the daemon says that its stop may have lost messages.
+// WaitEnd waits until the daemon has ended. It returns an error unless the daemon has said that its stop has lost no message.
 func (c *Control) WaitEnd(ctx context.Context) error {
-	return c.withContext(ctx, func() (result error) {
+	return c.withContext(ctx, func() error {
 		for {
 			a, err := c.readAnswer()
 			switch {
@@ -89,12 +93,21 @@ func (c *Control) WaitEnd(ctx context.Context) error {
 			case !errors.Is(err, ErrAbsent):
 				return err
 			case a.Op != ipc.Bye: // A stopping daemon closes this connection after its other sockets.
-				return result
-			case a.Flags&ipc.MayHaveLost != 0:
-				result = errStopLost
+				return c.end
 			}
 		}
 	})
+}
+
+// resultOfStop returns what a bye with these flags says of a stop, if no other bye follows.
+func resultOfStop(flags uint8) error {
+	switch {
+	case flags&ipc.MayHaveLost != 0:
+		return errStopLost
+	case flags&ipc.ResultFollows != 0:
+		return errStopKilled
+	}
+	return nil
 }
 
 // ask sends a request and returns a copy of the answer's body.
@@ -139,6 +152,7 @@ func (c *Control) readAnswer() (a ipc.Answer, err error) {
 		return a, Explain(c.address, err)
 	}
 	if a.Op == ipc.Bye {
+		c.end = resultOfStop(a.Flags)
 		err = answerError(&a)
 	}
 	return a, err

@@ -156,6 +156,7 @@ func TestDismissedProgramKeepsItsSends(t *testing.T) {
 	for want, dismiss := range map[error]func(*client){
 		evs.ErrSlow:         func(c *client) { c.evict("a test") },
 		evs.ErrDisconnected: func(c *client) { c.disconnect(ipc.StatusDisconnected, "a test") },
+		evs.ErrDenied:       func(c *client) { c.disconnect(ipc.StatusDenied, "a test") },
 	} {
 		withPeer(t, func(t *testing.T, r *stopRig) {
 			h := r.dial(evs.HandleOptions{})
@@ -175,6 +176,55 @@ func TestDismissedProgramKeepsItsSends(t *testing.T) {
 			r.wantWarnings()
 		})
 	}
+}
+
+// The stop gives up while the daemon waits to send a message of the reader.
+func TestReaderWhoseSendsAreLostStillGetsItsBacklog(t *testing.T) {
+	withPeer(t, func(t *testing.T, r *stopRig) {
+		const messages = 700
+		h := r.dial(evs.HandleOptions{})
+		r.sendBacklog(messages)
+		r.congest(time.Minute)
+		r.sendLast(h)
+		defer r.beginStop()()
+		r.p.Wait(t.Context())
+		if n, err := readToEnd(t, h, 4*time.Millisecond); n != messages || errors.Is(err, evs.ErrSlow) {
+			t.Errorf("%d of %d messages, and then: %v", n, messages, err)
+		}
+		if h.Close() == nil {
+			t.Error("Close reports no loss")
+		}
+	})
+}
+
+// The program reads as fast as the peer sends, so it stays far behind. Until the stop, its own sends wait for that reason.
+func TestStopTakesTheSendsOfAReaderThatStaysFarBehind(t *testing.T) {
+	withPeer(t, func(t *testing.T, r *stopRig) {
+		const messages, pause = 1800, 250 * time.Microsecond
+		must(t, r.p.SetFailureTimeout(time.Second))
+		h, leave := r.dial(evs.HandleOptions{QueueBytes: 20 << 20}), r.operate()
+		feed := []evs.Group{{'f'}}
+		must(t, h.Join(testContext(t), feed...))
+		feeder, err := r.other.Handle(evs.HandleOptions{})
+		must(t, err)
+		go func() {
+			payload := make([]byte, backlogSize)
+			for n := 0; r.s.ended.Err() == nil && feeder.McastGroups(t.Context(), evs.Agreed, feed, payload) == nil; n++ {
+				if n == messages {
+					go readToEnd(t, h, pause)
+				}
+				time.Sleep(pause)
+			}
+		}()
+		time.Sleep(messages*pause + 200*time.Millisecond)
+		for range lastMessages {
+			must(t, h.McastGroups(testContext(t), evs.Agreed, []evs.Group{group}))
+		}
+		r.s.stop()
+		if n, err := <-r.received, leave(); n != lastMessages || err != nil {
+			t.Errorf("%d of %d messages have arrived, and the operator gets %v", n, lastMessages, err)
+		}
+	})
 }
 
 // A slow reader of the peer makes the daemon's senders wait, for longer than a stop would wait in a standstill.
@@ -224,6 +274,18 @@ func TestStopWaitsForTheConfigurationAfterACrash(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The operator's connection ends in the middle of the stop, as it does when the daemon is killed.
+func TestStopThatIsCutShortIsNoSuccess(t *testing.T) {
+	withPeer(t, func(t *testing.T, r *stopRig) {
+		leave := r.operate()
+		r.congest(3 * time.Second)
+		defer r.beginStop()()
+		if err := leave(); err != errStopKilled {
+			t.Errorf("the operator gets %v", err)
+		}
+	})
 }
 
 func TestProgramThatEndsDuringALongStopLeavesItsGroups(t *testing.T) {
