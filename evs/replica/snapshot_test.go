@@ -18,6 +18,7 @@ import (
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
 	"stampede/internal/replication"
+	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -36,6 +37,11 @@ func lostDisk(t *testing.T) (c *cluster, text string) {
 	for i := range 100 {
 		c.sites[i%2].do(text, strconv.Itoa(i+1))
 	}
+	// A replica answers without its own disk. If that lagged, only one replica would be left with all commands.
+	last := c.sites[1].r.Status().Last
+	rig.Until(t, "the first two disks have all commands", func() bool {
+		return min(c.sites[0].r.Status().OnDisk, c.sites[1].r.Status().OnDisk) >= last
+	})
 	for _, s := range c.sites {
 		s.leave() // what they had in memory beside the snapshot is gone, too
 	}
