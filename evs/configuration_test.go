@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 )
 
 // diary is all that one handle has received, in order, written by one goroutine.
@@ -413,7 +414,7 @@ func TestCrash(t *testing.T) {
 					for _, d := range ds {
 						must(t, d.p.SetFailureTimeout(failureTimeout(t, 3*time.Second)))
 					}
-					ds[victim].p.Close()
+					friend.Of(ds[victim].p).Abort()
 					rest := slices.Delete(slices.Clone(ds), victim, victim+1)
 					untilMembers(t, rest, rest[0].id, rest[1].id)
 					err := untilAccepted(func() error { return rest[0].h.Flush(testContext(t)) })

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/bubble"
 )
 
@@ -134,7 +135,7 @@ func TestHandleThatJoinsDuringAMessageGetsAllOfIt(t *testing.T) {
 				time.Sleep(5 * time.Millisecond)
 				late := newHandle(t, ps[0], testGroup)
 				if crash {
-					ps[1].Close()
+					friend.Of(ps[1]).Abort()
 				}
 				wantMessage(t, nextOfKind(t, late, evs.Deliver), message)
 				late.Close()

@@ -12,6 +12,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
@@ -238,7 +239,7 @@ func TestGroupChangesTogether(t *testing.T) {
 			n.part()
 			untilMembers(t, ds, 1, 2, 3, 4)
 		}
-		ds[3].p.Close()
+		friend.Of(ds[3].p).Abort()
 		untilMembers(t, ds[:3], 1, 2, 3)
 		close(stop)
 		wg.Wait()
