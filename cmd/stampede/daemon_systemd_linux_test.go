@@ -41,7 +41,7 @@ func TestServiceUnderSystemd(t *testing.T) {
 		f    func(*testing.T)
 	}{
 		{"install", s.install}, {"reload", s.reload}, {"bad reload", s.badReload}, {"watchdog", s.watchdog}, {"stop", s.stop}, {"activation", s.activation},
-		{"settings", s.badSettings}, {"join", s.badAddress}, {"no socket unit", s.ownSocket}, {"raw socket", s.rawSocket},
+		{"long stop", s.longStop}, {"settings", s.badSettings}, {"join", s.badAddress}, {"no socket unit", s.ownSocket}, {"raw socket", s.rawSocket},
 	} {
 		if !t.Run(step.name, step.f) {
 			return // the next one begins where it ended
@@ -254,6 +254,15 @@ func (s *inSystemd) activation(t *testing.T) {
 	if err := other.Wait(); err != nil || !strings.Contains(got.String(), `"sender":1,`) || !strings.Contains(got.String(), `"text":"hello"`) {
 		t.Errorf("%v: %s", err, &got)
 	}
+}
+
+// A stop that waits for a paused host outlasts TimeoutStopSec, and is not killed.
+func (s *inSystemd) longStop(t *testing.T) {
+	s.override(t, "TimeoutStopSec=4s")
+	s.does(t, "systemctl kill --signal=STOP other; stampede send --group news last; systemctl stop --no-block stampede.service; sleep 6")
+	s.is(t, map[string]string{"ActiveState": "deactivating", "SubState": "stop-sigterm"})
+	s.does(t, "systemctl kill --signal=CONT other; systemctl stop stampede.service")
+	s.is(t, map[string]string{"ActiveState": "inactive", "Result": "success", "ExecMainCode": "1", "ExecMainStatus": "0"})
 }
 
 // With wrong settings the service fails and is not restarted.
