@@ -81,6 +81,7 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
    * @param {Abortable} [options]
    */
   const changeGroups = (op, groups, options) => abortable(options?.signal, (resolve, reject) => {
+    if (typeof options === 'string') throw new TypeError('several groups must be in an array');
     const encoded = encodeGroups(groups, maxGroups);
     requests.ask(encodeRequest(op, encoded), resolve, reject);
     for (const name of decodeGroups(encoded)) {
@@ -116,6 +117,7 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
     join: (groups, options) => changeGroups(JOIN, groups, options),
     leave: (groups, options) => changeGroups(LEAVE, groups, options),
     send: (groups, data, options) => abortable(options?.signal, (resolve, reject) => {
+      if (typeof options === 'string') throw new TypeError(`the options must be an object, like { guarantee: 'safe' }`);
       const payload = bytesOf(data);
       if (payload.length > maxMessage) throw new RangeError(`the message is longer than max-message, ${maxMessage} bytes`);
       if (typeof groups !== 'string' || groups !== destination?.groups) { // An array may have changed.

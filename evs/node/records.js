@@ -1,5 +1,6 @@
 // The records of docs/ipc.md, without any I/O.
 /** @import { Configuration, Event, GroupChange, Groups, Guarantee, Message } from './stampede.d.ts' */
+import { markAsUntransferable } from 'node:worker_threads';
 import { StampedeError } from './errors.js';
 
 export const HELLO = 1, JOIN = 2, LEAVE = 3, MCAST = 4, FLUSH = 5, ATTACH = 9, BYE = 255;
@@ -37,6 +38,7 @@ export class Splitter {
   space() {
     if (this.#start + this.#needed > this.#buffer.length) {
       const fresh = Buffer.allocUnsafeSlow(Math.max(READ_BYTES, this.#needed + LOOKAHEAD_BYTES));
+      markAsUntransferable(fresh.buffer); // A worker would take other messages with it, and free it during a read.
       this.#end = this.#buffer.copy(fresh, 0, this.#start, this.#end);
       this.#start = 0;
       this.#buffer = fresh;
@@ -78,6 +80,11 @@ export function encodeRequest(op, groups = NOTHING, body = NOTHING, flags = 0) {
   record.set(groups, 16);
   record.set(body, 16 + groups.length);
   return record;
+}
+
+/** @param {Buffer} request */
+export function opOf(request) {
+  return request[4];
 }
 
 /**

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { closedError, errorOf, StampedeError } from './errors.js';
-import { Answer, BYE, FLUSH, HELLO, MCAST, setID } from './records.js';
+import { Answer, BYE, FLUSH, HELLO, MCAST, opOf, setID } from './records.js';
 import { RecordSocket } from './socket.js';
 import { Queue } from './waiting.js';
 
@@ -132,15 +132,23 @@ export class Requests {
       this.abort(errorOf(answer));
       return;
     }
-    const call = this.#unanswered.removeFirst((call) => idOf(call) === answer.id);
+    const call = this.#unanswered.removeFirst((call) => idOf(call) === answer.id && opOf(call.record) === answer.op);
     if (!call) return;
     if (answer.status !== 0) {
-      call.reject(errorOf(answer));
+      call.reject(this.#errorForCalls(errorOf(answer)));
       return;
     }
     if (answer.op === MCAST) this.#accepted = call.serial;
     if (answer.op === FLUSH) this.#secured = Math.max(this.#secured, call.serial);
     call.resolve(answer.op === HELLO ? answer : undefined);
+  }
+
+  /**
+   * The daemon answers close with a bye, and may fail a waiting flush first. Neither is a reason to connect again.
+   * @param {StampedeError} error
+   */
+  #errorForCalls(error) {
+    return this.#closing && error.temporary ? closedError() : error;
   }
 
   /**
@@ -151,7 +159,7 @@ export class Requests {
     if (this.#end) return;
     this.#end = reason;
     this.socket.destroy();
-    const error = this.#closing ? closedError() : reason; // The bye that close asks for is no reason to connect again.
+    const error = this.#errorForCalls(reason);
     while (this.#unanswered.first) this.#unanswered.shift()?.reject(error);
     this.#refuse(error);
     this.#ended.resolve(reason);

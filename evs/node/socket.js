@@ -55,8 +55,9 @@ export class RecordSocket extends Socket {
 
   /** @param {string} path */
   async dial(path) {
+    const address = path.replace(/^@/, '\0');
     try {
-      await once(this.connect({ path: path.replace(/^@/, '\0') }), 'connect');
+      await once(this.connect({ path: address }), 'connect');
     } catch (cause) {
       throw dialError(path, /** @type {NodeJS.ErrnoException} */ (cause));
     }

@@ -74,6 +74,7 @@ export type Event = Message | Configuration | GroupChange;
 /** A message. sender, incarnation and number identify it in the cluster. */
 export interface Message {
   type: 'message';
+  /** It shares its memory with other messages, so copy it to transfer it to a worker. */
   data: Buffer;
   groups: readonly string[];
   guarantee: Guarantee;

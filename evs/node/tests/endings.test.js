@@ -34,6 +34,11 @@ test('a refused right and a foreign server are final', async (t) => {
   await assert.rejects(connect(await mock(t, (socket) => socket.end('HTTP/1.1 400 Bad Request\r\n'))), final('FAILED'));
 });
 
+test('a record of an unknown type is not taken for an answer', async (t) => {
+  const records = Buffer.concat([answer(200, { id: 1 }), answer(BYE, { status: 15 })]);
+  await assert.rejects(connect(await mock(t, (socket) => socket.once('data', () => socket.end(records)))), final('DISCONNECTED'));
+});
+
 test('a malformed event ends the connection after the earlier ones', async (t) => {
   const regular = Buffer.alloc(64);
   regular.set([64, 0, 0, 0, 3]);
@@ -149,6 +154,12 @@ test('close gives up on a silent daemon, by itself or at an abort', async (t) =>
   const closing = patient.close();
   t.mock.timers.tick(10_000);
   await assert.rejects(closing, temporary('LOST'));
+});
+
+test('a flush that close has cut short gives no reason to connect again', async (t) => {
+  const replies = [answer(1, { id: 1, body: Buffer.alloc(32) }), answer(9), answer(5, { id: 2, status: 6 })];
+  const c = await connect(await mock(t, (socket) => socket.on('data', () => socket.write(replies.shift()))));
+  await Promise.all([assert.rejects(c.flush(), final('CLOSED')), c.close()]);
 });
 
 test('close finishes the sends that have begun, and ends all other calls', async (t) => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
+import { connect } from '../index.js';
 import { cluster, eventually, startDaemon, text } from './support.js';
 
 async function next(connection, matches) {
@@ -48,6 +49,9 @@ test('wrong arguments leave the connection usable', async (t) => {
   const { join, send, receive, maxMessage, close } = await (await startDaemon(t)).connect();
   await assert.rejects(send('g', Buffer.alloc(maxMessage + 1)), RangeError);
   await assert.rejects(send('g', 'x', { guarantee: 'total' }), RangeError);
+  await assert.rejects(send('g', 'x', 'safe'), TypeError);
+  await assert.rejects(join('g', 'h'), TypeError);
+  await assert.rejects(connect({ path: 7 }), TypeError);
   await assert.rejects(send('g', 7), TypeError);
   await assert.rejects(send(undefined, 'x'), TypeError);
   await assert.rejects(join('ö'.repeat(17)), RangeError);
@@ -55,6 +59,14 @@ test('wrong arguments leave the connection usable', async (t) => {
   await send('g', 'right');
   assert.equal(String((await receive()).data), 'right');
   await close();
+});
+
+test('a message cannot take the memory of others to a worker', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  await Promise.all([c.send('g', 'first'), c.send('g', 'second')]);
+  const { data } = await c.receive();
+  assert.throws(() => structuredClone(data, { transfer: [data.buffer] }), { name: 'DataCloneError' });
+  assert.equal(await text(c), 'second');
 });
 
 test('a leave drops the unread messages of its group', async (t) => {
