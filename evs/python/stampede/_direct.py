@@ -5,8 +5,9 @@ That suffices because a send leaves nothing behind, the daemon queues the events
 Callers wait in three queues: for room, for answers, and for events. The first of each queue polls a socket, and the
 others sleep until they are first or have their answer. A caller holds the lock except while it polls or sleeps.
 
-A signal handler can raise an exception anywhere, so _leave can be repeated, and derives what is left to do. A handler
-can also call close anywhere, so close joins no queue, and only the last caller to leave closes the descriptors.
+A signal handler can raise an exception anywhere, so _leave can be repeated, and derives what is left to do. It runs
+twice after an exception: if two signals come together, the handler of the second interrupts the first attempt.
+A handler can also call close anywhere, so close joins no queue, and only the last caller to leave closes the sockets.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import select
 import struct
 import threading
 from collections import OrderedDict
+from collections.abc import Callable
 from os import getpid
 from typing import Any, NamedTuple, Union
 
@@ -75,11 +77,19 @@ class DirectDriver:
             raise
         _exit.add(self)
 
-    def run(self, operation: Operation[None], timeout: float | None) -> None:
+    def run(self, operation: Operation[None], timeout: float | None, shortcut: Callable[[], bool] = bool) -> None:
+        """Runs an operation, unless shortcut does its work without a wait, and returns true."""
         self._check_caller()
         try:
-            self._lock.acquire()
-            self._drive(operation, operation, timeout)
+            try:
+                self._lock.acquire()
+                if shortcut():
+                    self._lock.release()
+                else:
+                    self._drive(operation, operation, timeout)
+            except BaseException:
+                self._leave(operation)
+                raise
         except BaseException:
             self._leave(operation)
             raise
@@ -90,27 +100,17 @@ class DirectDriver:
         if groups.pid != getpid() or lock._is_owned():
             self._check_caller()
         try:
-            lock.acquire()
-            if groups.try_send(message):
-                lock.release()
-            else:
-                self._drive(message, groups.send(message), timeout)
+            try:
+                lock.acquire()
+                if groups.try_send(message):
+                    lock.release()
+                else:
+                    self._drive(message, groups.send(message), timeout)
+            except BaseException:
+                self._leave(message)
+                raise
         except BaseException:
             self._leave(message)
-            raise
-
-    def await_event(self, timeout: float | None) -> None:
-        """Like run. If an event has been read, it takes a fraction of the time."""
-        self._check_caller()
-        operation = self._groups.await_event()
-        try:
-            self._lock.acquire()
-            if self._groups.decode():
-                self._lock.release()
-            else:
-                self._drive(operation, operation, timeout)
-        except BaseException:
-            self._leave(operation)
             raise
 
     def _check_caller(self) -> None:
@@ -272,9 +272,10 @@ class DirectDriver:
             self._closed = True
             groups.disown()
         if self._closed:
+            groups.close_again()
             return
         interrupts = self._lock._is_owned()
-        operation = groups.finish()
+        operation = groups.close()
         try:
             self._closers.add(operation)
             self._finish(operation, deadline_after(timeout))

@@ -17,7 +17,7 @@ class ClosedError(Error):
 
 
 class DeadlineError(Error, TimeoutError):
-    """The timeout of a call has passed. The object remains usable."""
+    """The timeout of a call has passed. The object remains usable, unless that call was close."""
 
 
 class UnavailableError(Error, ConnectionError):

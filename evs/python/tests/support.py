@@ -42,8 +42,13 @@ def interrupt() -> None:
     raise KeyboardInterrupt
 
 
-def interruptions(handler: Callable[[], object] = interrupt, step: int = 1) -> Iterator[Callable[..., None]]:
-    """Yields functions that make a call, and run a signal handler step instructions of the package later each time."""
+def interruptions(
+    handler: Callable[[], object] = interrupt, step: int = 1, *, twice: bool = False
+) -> Iterator[Callable[..., None]]:
+    """Yields functions that make a call, and run a signal handler step instructions of the package later each time.
+
+    With twice, a second signal is pending, whose handler runs when the next function of the package begins.
+    """
     if sys.version_info < (3, 11):
         raise unittest.SkipTest("exceptions from a trace function can crash this interpreter")
     turn, left = 0, -1
@@ -59,7 +64,14 @@ def interruptions(handler: Callable[[], object] = interrupt, step: int = 1) -> I
             handler()
         return trace
 
+    def profile(frame: FrameType, event: str, _: object) -> None:
+        is_ours = frame.f_globals["__name__"].startswith("stampede")
+        is_generator = frame.f_code.co_flags & inspect.CO_GENERATOR  # Closing one checks no signals.
+        if left < 0 and event == "call" and is_ours and not is_generator:
+            handler()
+
     def attempt(call: Callable[..., object], *args: object) -> None:
+        sys.setprofile(profile if twice else None)
         sys.settrace(trace)
         try:
             call(*args)
@@ -67,6 +79,7 @@ def interruptions(handler: Callable[[], object] = interrupt, step: int = 1) -> I
             pass
         finally:
             sys.settrace(None)
+            sys.setprofile(None)
 
     sys._getframe().f_trace_opcodes = True  # Python 3.12 needs this before settrace
     while left < 0:

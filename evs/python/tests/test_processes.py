@@ -111,11 +111,11 @@ for call in calls:
 print(signal.sigwait([signal.SIGTERM]) == signal.SIGTERM)"""
         self.assertEqual(self.run_program(OPEN + program), "True\n")
 
-    def close_everywhere(self, create, call, step=1):
+    def close_everywhere(self, create, call, step=1, allowed=stampede.ClosedError):
         """Closes objects at each place of a call, and returns how many calls have succeeded."""
         results = []
         for attempt in interruptions(lambda: each.close(LONG), step):
-            with create() as each, suppress(stampede.ClosedError):
+            with create() as each, suppress(allowed):
                 attempt(lambda: results.append(call(each)))
         return len(results)
 
@@ -128,8 +128,9 @@ print(signal.sigwait([signal.SIGTERM]) == signal.SIGTERM)"""
         succeeded = self.close_everywhere(create, lambda c: c.send("g", b"sent"))
         self.witness.send("g", b"end")
         self.assertEqual(list(iter(lambda: self.witness.receive(LONG).data, b"end")), [b"sent"] * succeeded)
-        for call in stampede.Connection.flush, stampede.Connection.receive, stampede.Connection.close:
+        for call in stampede.Connection.flush, stampede.Connection.receive:
             self.close_everywhere(create, call, STEP)
+        self.close_everywhere(create, stampede.Connection.close, STEP, allowed=())
 
     def test_a_handler_can_close_a_client_anywhere(self):
         def create(kind):
@@ -138,8 +139,29 @@ print(signal.sigwait([signal.SIGTERM]) == signal.SIGTERM)"""
         succeeded = self.close_everywhere(create(stampede.Client), lambda c: c.submit(b""), STEP)
         self.assertEqual(self.applied(), succeeded)
         self.close_everywhere(create(stampede.Client), lambda c: c.call(b""), STEP)
+        self.close_everywhere(create(stampede.Client), lambda c: (c.submit(b""), c.close()), STEP)
         self.close_everywhere(create(stampede.Reader), lambda r: r.query(b""), STEP)
         self.close_everywhere(create(stampede.Follower), stampede.Follower.receive, STEP)
+
+    def test_a_handler_that_closes_does_not_wait_for_the_expired_call_that_it_has_interrupted(self):
+        def call(client):
+            with self.assertRaises(stampede.NotSentError):
+                client.call(b"", 0)
+
+        self.close_everywhere(lambda: stampede.Client(self.service, timeout=LONG), call, STEP)
+
+    def test_a_connection_survives_two_signals_that_come_together(self):
+        connection = self.open("Connection", self.path)
+        connection.join("own")
+
+        for call in lambda: connection.send("own", b""), connection.flush, connection.receive:
+            for attempt in interruptions(step=3, twice=True):
+                if call == connection.receive:
+                    connection.send("own", b"")
+                attempt(call)
+                connection.send("own", b"end")
+                while getattr(connection.receive(LONG), "data", None) != b"end":
+                    pass
 
     def test_other_calls_of_a_handler_work_or_fail_but_never_hang(self):
         connection, client = self.open("Connection", self.path), self.open("Client", self.service)

@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from unittest.mock import patch
 
-from stampede import Client, Connection, DeadlineError, NotSentError, Service, _services, aio
+from stampede import Client, Connection, DeadlineError, Error, NotSentError, Service, _services, aio
 from support import LONG, Case
 
 
@@ -138,6 +138,25 @@ class FullWindow(Case):
                         await client.close(0)
                     with suppress(DeadlineError):
                         blocking.close(0)
+
+        asyncio.run(main())
+
+    def test_close_does_not_succeed_when_it_is_repeated_without_an_outcome(self) -> None:
+        def check_blocking(service: Service) -> None:
+            client = Client(service, timeout=LONG)
+            client.submit(b"ignore")
+            self.assertRaises(DeadlineError, client.close, 0)
+            self.assertRaisesRegex(Error, "earlier close .* may be lost", client.close)
+
+        async def main() -> None:
+            async with mock_service() as service:
+                await asyncio.to_thread(check_blocking, service)
+                client = await aio.Client(service, timeout=LONG)
+                await client.submit(b"ignore")
+                with self.assertLogs("stampede"), self.assertRaises(asyncio.TimeoutError):
+                    await asyncio.wait_for(client.close(), 0.01)
+                with self.assertRaisesRegex(Error, "earlier close .* may be lost"):
+                    await client.close()
 
         asyncio.run(main())
 
