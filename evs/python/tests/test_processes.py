@@ -111,6 +111,17 @@ for call in calls:
 print(signal.sigwait([signal.SIGTERM]) == signal.SIGTERM)"""
         self.assertEqual(self.run_program(OPEN + program), "True\n")
 
+    def test_collecting_a_closed_connection_runs_no_code_that_would_swallow_a_signal(self):
+        program = """
+import gc, sys, stampede
+gc.collect()
+gc.disable()
+stampede.Connection(timeout=None).close()
+sys.setprofile(lambda frame, event, _: event == "call" and print(frame))
+print(gc.collect() > 0)
+sys.setprofile(None)"""
+        self.assertEqual(self.run_program(program), "True\n")
+
     def close_everywhere(self, create, call, step=1, allowed=stampede.ClosedError):
         """Closes objects at each place of a call, and returns how many calls have succeeded."""
         results = []
