@@ -39,6 +39,9 @@ func describeCheck(results []Result) string {
 			order = "in the order that their guarantee promises"
 		}
 	}
+	if slices.ContainsFunc(right, func(r Result) bool { return r.handles() > 1 }) { // No handle sees two groups.
+		order += " within each group"
+	}
 	verb, noun := "received", "messages"
 	if !slices.ContainsFunc(right, func(r Result) bool { return !r.engine().service }) {
 		verb, noun = "applied", "commands"

@@ -14,12 +14,15 @@ import (
 // hdrFiles are patterns for the names of the files of eachHdr.
 var hdrFiles = []string{"[0-9][0-9][0-9]*_*.hgrm", "[0-9][0-9][0-9]*_*.hlog"}
 
+// maxHdrSettings is the length at which the settings in a file's name are cut, so that the whole name fits in 255 bytes.
+const maxHdrSettings = 220
+
 // eachHdr calls write for the files in HdrHistogram's formats: the percentiles of each round (.hgrm), and the log of
 // all rounds of each run (.hlog). A name begins with the number of the result, or of the first round, from 1.
 func eachHdr(results []Result, write func(name string, text []byte) error) error {
 	names := map[*Result]string{}
 	for i, r := range pointers(results) {
-		names[r] = fmt.Sprintf("%03d_%s", i+1, strings.NewReplacer("/", "_", "=", "-", ":", "x").Replace(r.asked.path()))
+		names[r] = fmt.Sprintf("%03d_%.*s", i+1, maxHdrSettings, strings.NewReplacer("/", "_", "=", "-", ":", "x").Replace(r.asked.path()))
 		if !r.LatencyUS.hasHistogram() {
 			continue
 		}

@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"io"
+	"iter"
 	"slices"
 	"strings"
 
@@ -22,17 +23,20 @@ type tailTable struct {
 	tails  []tail
 }
 
-// tailTables returns a table for each run for which wanted is true in some round.
-func tailTables(results []Result, wanted func(*Result) bool) (tables []tailTable) {
-	for _, rounds := range groupBy(pointers(results), (*Result).subject) {
-		if !slices.ContainsFunc(rounds, wanted) {
-			continue
-		}
-		if all := tails(rounds); all != nil {
-			tables = append(tables, tailTable{title: rounds[0].title(), rounds: filter(rounds, (*Result).carried), tails: all})
+// tailTables yields a table for each run for which wanted is true in some round. It makes one at a time, because the
+// histogram of each row takes 270 kB.
+func tailTables(results []Result, wanted func(*Result) bool) iter.Seq[tailTable] {
+	return func(yield func(tailTable) bool) {
+		for _, rounds := range groupBy(pointers(results), (*Result).subject) {
+			if !slices.ContainsFunc(rounds, wanted) {
+				continue
+			}
+			all := tails(rounds)
+			if all != nil && !yield(tailTable{title: rounds[0].title(), rounds: filter(rounds, (*Result).carried), tails: all}) {
+				return
+			}
 		}
 	}
-	return tables
 }
 
 // hasOwnTails reports whether the user has asked about the hosts or sizes of a run. A sweep has too many runs for that.
@@ -89,7 +93,7 @@ func spanOrDash(us float64) string {
 }
 
 func writeTails(w io.Writer, results []Result) {
-	for _, t := range tailTables(results, (*Result).hasOwnTails) {
+	for t := range tailTables(results, (*Result).hasOwnTails) {
 		var text table.Table
 		for _, cells := range append([][]webpage.Cell{pageCells(tailHead)}, t.rows()...) {
 			var words []any
@@ -108,7 +112,7 @@ func writeTails(w io.Writer, results []Result) {
 // or a mix get a chart.
 func appendTails(sections []webpage.Section, results []Result, wanted func(*Result) bool) []webpage.Section {
 	s := webpage.Section{Title: "Each host and size"}
-	for _, t := range tailTables(results, wanted) {
+	for t := range tailTables(results, wanted) {
 		s.Tables = append(s.Tables, webpage.Table{Title: t.title, Text: t.about() + ".", Head: tailHead, Rows: t.rows()})
 		if t.rounds[0].hasOwnTails() {
 			s.Charts = append(s.Charts, t.chart())

@@ -163,7 +163,7 @@ func (r *Result) hasLostDatagrams() bool {
 
 // sentence returns the finding with the next step.
 func (l datagramLoss) sentence() string {
-	return l.text + ". They were retransmitted, which takes time. stampede network tests each port."
+	return l.text + ". They were retransmitted, which takes time. To test the cables and ports, run stampede network."
 }
 
 func percent(share float64) string {

@@ -10,7 +10,7 @@ import (
 )
 
 // Objective has upper bounds for percentiles of the latency; 0 is no bound. They apply to each host and to each size of
-// a mix, in all rounds of a run together. In a sweep, P99 is the bound for the knee, and some rate must meet it.
+// a mix, in all rounds of a run together. In a sweep, P99 is the bound for the knee, and some rate up to that must meet it.
 type Objective struct {
 	P50  time.Duration `json:"p50_ns,omitempty"`
 	P99  time.Duration `json:"p99_ns,omitempty"`
@@ -47,6 +47,16 @@ func (p *Plan) checkObjective() error {
 	return nil
 }
 
+// checkLeftOut returns an error if a run of Stampede that the user has named is not among the possible ones, because
+// a PASS would seem to include it.
+func (p *Plan) checkLeftOut(possible []Scenario) error {
+	named := func(s Scenario) bool { return s.Suite == "" && !s.engine().peer && !s.engine().baseline }
+	if p.objective != (Objective{}) && len(filter(possible, named)) < len(filter(p.Runs, named)) {
+		return errors.New("the objective cannot be judged, because runs are left out: see above")
+	}
+	return nil
+}
+
 // judgement is the verdict on an objective.
 type judgement struct {
 	lines  []string // the first begins with PASS or FAIL; nil if there is no objective
@@ -55,7 +65,7 @@ type judgement struct {
 
 func (j judgement) err() error {
 	if j.failed {
-		return errors.New("the objective was missed")
+		return errors.New("the verdict is FAIL")
 	}
 	return nil
 }
@@ -88,6 +98,9 @@ func judge(results []Result) judgement {
 		finding, ok := s.judge()
 		add(s[0].seriesLabel(), finding, ok)
 	}
+	if missed == nil && hasWrongRun(results) { // It is a flood, or another rate of a sweep.
+		missed = append(missed, "Not all runs of Stampede were right.")
+	}
 	if loss := findLoss(results); loss.isSevere() {
 		missed = slices.Insert(missed, 0, loss.sentence())
 	}
@@ -103,13 +116,17 @@ func judge(results []Result) judgement {
 	return j
 }
 
-// describeLoad names a run with the rate of all its senders together.
+// describeLoad names a run with the rate of all its senders together, and with that of --rate.
 func (r *Result) describeLoad() string {
 	unit, perSecond := r.unit()
 	if r.OfferedPerS == 0 { // The run has failed.
 		return r.title()
 	}
-	return fmt.Sprintf("%s %s/s, %s", grouped(perSecond), unit, r.seriesLabel())
+	load := fmt.Sprintf("%s %s/s", grouped(perSecond), unit)
+	if perSecond != r.Rate {
+		load += fmt.Sprintf(" (%s from each sender)", grouped(r.Rate))
+	}
+	return load + ", " + r.seriesLabel()
 }
 
 // judgeRounds judges all rounds of a run.
@@ -167,16 +184,22 @@ func (b bound) judge(all []tail, uncertainty float64) (finding string, ok bool) 
 	return fmt.Sprintf("the %s is at most %s, within %s", b.name(), span(at(worst)), span(b.us)), true
 }
 
-// judge decides whether most rounds of a sweep have a knee.
+// judge finds the highest rate up to the knee that would also pass alone. The knee is not enough, because its p99 is that
+// of all hosts and sizes together.
 func (s sweep) judge() (finding string, ok bool) {
 	limit := span(s[0].P99BoundUS)
-	if knee := lowerMedian(s.kneeLoads()); knee > 0 {
-		unit, _ := s[0].unit()
-		return fmt.Sprintf("the p99 is below %s at %s %s/s", limit, grouped(knee), unit), true
+	knee := lowerMedian(s.kneeLoads())
+	rates := groupBy(s, func(r *Result) float64 { return r.Rate })
+	slices.SortFunc(rates, func(a, b []*Result) int { return cmp.Compare(b[0].Rate, a[0].Rate) })
+	var why string
+	for _, rounds := range rates {
+		why, ok = judgeRounds(rounds)
+		if unit, load := rounds[0].unit(); ok && load <= knee {
+			return fmt.Sprintf("the p99 is below %s at %s %s/s", limit, grouped(load), unit), true
+		}
 	}
-	lowest := slices.MinFunc(s, func(a, b *Result) int { return cmp.Compare(a.Rate, b.Rate) })
 	finding = "no rate keeps the p99 below " + limit
-	if why, ok := judgeRounds(filter(s, func(r *Result) bool { return r.Rate == lowest.Rate })); !ok {
+	if !ok {
 		finding += ". At the lowest, " + why
 	}
 	return finding, false

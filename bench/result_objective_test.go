@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"html"
+	"io"
 	"math"
 	"os"
 	"path/filepath"
@@ -85,7 +86,7 @@ func TestVerdictNamesWhatMissedTheObjective(t *testing.T) {
 		results []Result
 		want    string
 	}{
-		"met":                   {with(func(*Result) {}), "PASS: 3,000 messages/s, stampede 200:90,8000:10 B: the p99 is at most 1 ms, within 5 ms.$"},
+		"met":                   {with(func(*Result) {}), `PASS: 3,000 messages/s \(1,000 from each sender\), stampede 200:90,8000:10 B: the p99 is at most 1 ms, within 5 ms.$`},
 		"one host":              {[]Result{mixedRound(1, p99, slowAtHost2(100))}, `FAIL: .* the p99 exceeds 5 ms at host 2 \(9 ms\).$`},
 		"one size":              {[]Result{mixedRound(1, p99, slowIfLong)}, `FAIL: .* the p99 exceeds 5 ms for 8000 B \(9 ms\).$`},
 		"diluted by a round":    {[]Result{mixedRound(1, p99, slowAtHost2(100)), mixedRound(2, p99, nil)}, "PASS"},
@@ -117,10 +118,55 @@ func TestSweepFailsOnlyIfNoRateMeetsABoundThatWasAskedFor(t *testing.T) {
 		results := modelled(plan, c.capacity)
 		for i := range results {
 			results[i].Objective = plan.objective
+			results[i].PerHost = []HostResult{{Host: 1, LatencyUS: latencyOf(worker.Bars{{int64(results[i].LatencyUS.P99 * 1e3), 1000}})}}
 		}
 		j := judge(results)
 		if got, _, _ := strings.Cut(strings.Join(j.lines, ""), ":"); got != c.want || j.failed != (c.want == "FAIL") {
 			t.Errorf("%+v: %q", c, j.lines)
+		}
+	}
+}
+
+func TestRateThatFailsAloneFailsInASweep(t *testing.T) {
+	p99 := Objective{P99: 5 * time.Millisecond}
+	at := func(rate float64, change func(int, *worker.Bars, *worker.Bars, *worker.State)) Result {
+		r := mixedRound(1, p99, change)
+		r.Rate, r.asked.Rate, r.OfferedPerS, r.P99BoundUS = rate, rate, 3*rate, 5000
+		return r
+	}
+	slowIfLong := func(_ int, _, long *worker.Bars, _ *worker.State) { *long = worker.Bars{{1e6, 380}, {9e6, 20}} }
+	disordered := at(2000, nil)
+	disordered.OrderOK, disordered.OrderFault = false, "host 2: not the order of host 1"
+	for want, results := range map[string][]Result{
+		"^PASS: .* at 6,000 messages/s":              {at(1000, nil), at(2000, nil)},
+		"^PASS: .* at 3,000 messages/s":              {at(1000, nil), at(2000, slowIfLong)},
+		"^FAIL: .* the p99 exceeds 5 ms for 8000 B":  {at(1000, slowIfLong), at(2000, slowIfLong)},
+		"^FAIL: Not all runs of Stampede were right": {at(1000, nil), disordered},
+	} {
+		if text, _ := summaryOf(t, results); !regexp.MustCompile(want).MatchString(text) {
+			t.Errorf("%q, want %q", text, want)
+		}
+	}
+}
+
+func TestObjectiveIsNotJudgedWithoutAVariant(t *testing.T) {
+	t.Setenv("PATH", t.TempDir()) // no gcc
+	plan := planOf(t, func(q *Request) { q.Base.Rate, q.Objective.P99 = 1000, time.Second })
+	inC := plan.Runs[0]
+	inC.Via = "libevs"
+	plan.Runs = append(plan.Runs, inC)
+	results, err := Run(t.Context(), Options{Plan: plan, Table: io.Discard, Progress: io.Discard})
+	if results != nil || err == nil || !strings.Contains(err.Error(), "runs are left out") {
+		t.Errorf("%d results: %v", len(results), err)
+	}
+}
+
+func TestOrderAcrossGroupsIsClaimedOnlyForOneHandle(t *testing.T) {
+	for _, oneHandle := range []bool{false, true} {
+		r := mixedRound(1, Objective{}, nil)
+		r.Groups, r.OneHandle = 8, oneHandle
+		if text := describeCheck([]Result{r}); strings.Contains(text, "within each group") == oneHandle {
+			t.Errorf("one handle: %t: %s", oneHandle, text)
 		}
 	}
 }
@@ -173,6 +219,14 @@ func TestLogHasEachRoundOfEachHostAndSize(t *testing.T) {
 	}
 }
 
+func TestLongMixFitsInTheNameOfAFile(t *testing.T) {
+	r := mixedRound(1000, Objective{}, nil)
+	testenv.Must(t, r.asked.setMix("100k:100000,200k:100000,300k:100000,400k:100000,500k:100000,600k:100000,700k:100000,800k:100000"))
+	r.asked.Groups, r.asked.OneHandle, r.asked.Via, r.asked.Machines = 8, true, "libevs-ring", 3
+	dir := t.TempDir()
+	testenv.Must(t, eachHdr([]Result{r}, func(name string, text []byte) error { return os.WriteFile(filepath.Join(dir, name), text, 0o600) }))
+}
+
 // redrawn saves results as JSON, changes the text, and draws it.
 func redrawn(t *testing.T, results []Result, change func(string) string) (page string, err error) {
 	t.Helper()
@@ -203,9 +257,13 @@ func TestSavedResultsGiveTheSamePage(t *testing.T) {
 
 func TestDamagedHistogramIsNotDrawn(t *testing.T) {
 	results := []Result{mixedRound(1, Objective{P99: time.Second}, nil)}
-	page, err := redrawn(t, results, func(text string) string { return strings.Replace(text, `"HIST`, `"MIST`, 1) })
-	if page != "" || err == nil || !strings.Contains(err.Error(), "run 1 is damaged") {
-		t.Error(err)
+	huge, err := hdrhistogram.New(1, worker.MaxLatency, 5).Encode(hdrhistogram.V2CompressedEncodingCookieBase)
+	testenv.Must(t, err)
+	for _, histogram := range []string{"MIST", string(huge)} {
+		results[0].LatencyUS.Histogram = histogram
+		if page, err := redrawn(t, results, strings.Clone); page != "" || err == nil || !strings.Contains(err.Error(), "run 1 is damaged") {
+			t.Error(err)
+		}
 	}
 }
 

@@ -39,6 +39,9 @@ func (l *Latency) addTo(h *hdrhistogram.Histogram) error {
 	if err != nil {
 		return err
 	}
+	if own.SignificantFigures() > h.SignificantFigures() { // A few bytes of text could then take 50 MB.
+		return fmt.Errorf("it has %d significant digits", own.SignificantFigures())
+	}
 	if dropped := h.Merge(own); dropped > 0 {
 		return fmt.Errorf("%d latencies are out of range", dropped)
 	}

@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"io"
+	"strings"
 
 	"stampede/internal/text/printable"
 )
@@ -33,5 +34,9 @@ func (p *progress) show(s *Scenario, seconds, rate float64) {
 	}
 	figures := fmt.Sprintf(" %s %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",
 		bytesOf(s), s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
-	p.Say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), s.Name) + figures)
+	name := s.Name
+	if len(name)+len(figures) > 79 {
+		name, _, _ = strings.Cut(name, ",") // Half of a setting would read like a part of the figures.
+	}
+	p.Say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), name) + figures)
 }
