@@ -35,7 +35,7 @@ type decryption struct {
 
 func (d *decryption) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&d.keyFile, "key", "", "key `file` of the cluster, to decrypt datagrams")
-	c.Flags().StringVar(&d.daemon.socket, "socket", "", "with --key, the unix `socket` of a daemon in the cluster (default as for stampede status)")
+	c.Flags().StringVar(&d.daemon.socket, "socket", "", "with --key, the unix `socket` of a daemon in the cluster, or a program's admin socket (default as for stampede status)")
 	c.MarkFlagFilename("key")
 }
 
@@ -94,11 +94,11 @@ func (d *decryption) explain(err error) error {
 	case !errors.Is(err, capture.ErrNoSalt):
 		return err
 	case errors.Is(d.askErr, daemon.ErrAbsent):
-		return fmt.Errorf("%w, and %v: run this on a host of the cluster, or name a daemon's socket with --socket", err, d.askErr)
+		return fmt.Errorf("%w, and %v: run this on a host of the cluster, or name a daemon's socket or a program's admin socket with --socket", err, d.askErr)
 	case errors.Is(d.askErr, evs.ErrDenied):
 		return fmt.Errorf("%w, and the daemon tells it only to its operators (%v): run this as one, for example with sudo", err, d.askErr)
 	case d.askErr != nil:
 		return fmt.Errorf("%w, and the daemon did not tell it (%v): upgrade that daemon, or name another with --socket", err, d.askErr)
 	}
-	return fmt.Errorf("%w, and the daemon at %s does not know it: ask one that was in that configuration, and has not restarted since", err, d.daemon.address)
+	return fmt.Errorf("%w, and the daemon at %s does not know it: ask one that was in that configuration, and has not restarted since, or name the admin socket of the program that has sent it", err, d.daemon.address)
 }

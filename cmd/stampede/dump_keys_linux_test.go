@@ -46,7 +46,7 @@ wait $live; echo "live: $?"
 "$0" dump --key key --socket none --write partly.pcap sealed.pcap; echo "without: $?"
 "$0" dump --key key --socket none --corpus seeds --raw sealed.pcap
 `, dir)
-	for _, want := range []string{"live: 0\n", "with the daemon: 0\n", "without: 1\n", " datagrams stay encrypted; ", "name a daemon's socket with --socket", "to test the kernel\n"} {
+	for _, want := range []string{"live: 0\n", "with the daemon: 0\n", "without: 1\n", " datagrams stay encrypted; ", "a program's admin socket with --socket", "to test the kernel\n"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is missing in\n%s", want, text)
 		}
