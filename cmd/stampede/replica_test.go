@@ -172,7 +172,8 @@ func TestRestoredServiceNamesTheCommandForWhichItWaits(t *testing.T) {
 		b.Close()
 		ds[0].prints(t, "replica", "backup", old, backup)
 		wantParts(t, ds[0].prints(t, "replica", "restore", backup, restored, "--id", "1", "--yes"), "stampede replica voters kv ID...")
-		a, b = ds[0].openReplica(t, restored), ds[1].openReplica(t, "")
+		ds[0].openReplica(t, restored)
+		b = ds[1].openReplica(t, "")
 		rig.Await(t, "both replicas wait for the voters", func() error {
 			o := run(t, "replica", "status", "kv", "--socket", ds[0].socket)
 			if o.status != membersMissing || strings.Count(o.stdout, stateRestored) != 2 || !strings.Contains(o.stdout, "stampede replica voters kv") {
