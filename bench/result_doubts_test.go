@@ -108,7 +108,7 @@ func TestOneStarvedHostIsNamed(t *testing.T) {
 }
 
 func TestBusyCallersBesideIdleWorkersOfEtcdAreNotStarved(t *testing.T) {
-	r := Result{Scenario: Scenario{Engine: "etcd"}, PerHost: []HostResult{{CPUWaitPercent: 50}, {}, {}}}
+	r := Result{Engine: "etcd", PerHost: []HostResult{{CPUWaitPercent: 50}, {}, {}}}
 	r.addStarved()
 	if r.LackedCPU != "" {
 		t.Error(r.LackedCPU)

@@ -112,7 +112,7 @@ func (v *variant) equalsByAuto(other *variant) bool {
 
 // newVariant takes a figure from all rounds of a variant. The verdict is set only if the figure cannot be compared.
 func newVariant(rounds []Result, figure string) variant {
-	v := variant{name: rounds[0].Variant, measure: measure{figure: figure}}
+	v := variant{name: rounds[0].Variant, figure: figure}
 	for i := range rounds {
 		if notes := rounds[i].effectNotes(rounds[i].varied()); notes != nil {
 			v.exclude(strings.Join(notes, "; "))

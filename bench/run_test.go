@@ -482,7 +482,7 @@ func TestFaultThatMissesTheSequencerFailsTheRun(t *testing.T) {
 		testenv.Must(t, err)
 		c := newCluster(&s, nil)
 		c.add(1, false, p)
-		testenv.Must(t, c.handleMessage(&message{from: c.workers[0], Report: worker.Report{Progress: &worker.Mark{Sequencer: sequencer}}}))
+		testenv.Must(t, c.handleMessage(&message{from: c.workers[0], Progress: &worker.Mark{Sequencer: sequencer}}))
 		finish := c.disturbHost(t.Context(), worker.Now())
 		<-p.Ended()
 		if err := finish(); (err == nil) != (sequencer == 1) {
@@ -699,7 +699,7 @@ func TestMissingEtcd(t *testing.T) {
 // If a peer fails, the run does not count as a failure of Stampede, but it has no figures.
 func TestPeersAreKnown(t *testing.T) {
 	for engine, peer := range map[string]bool{"stampede": false, "raw": false, "corosync-udp": true, "corosync-knet": true, "fake": false} {
-		if r := (&Result{Scenario: Scenario{Engine: engine}}); r.Peer() != peer {
+		if r := (&Result{Engine: engine}); r.Peer() != peer {
 			t.Errorf("%s: %v", engine, r.Peer())
 		}
 	}

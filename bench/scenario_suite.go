@@ -366,7 +366,7 @@ func (q *Request) hasList(flag string) bool {
 
 // conflict returns an error if a flag was given that the suite sets itself.
 func (s *namedSuite) conflict(given func(flag string) bool) error {
-	for _, word := range strings.Fields(strings.Join(s.Lines, " ")) {
+	for word := range strings.FieldsSeq(strings.Join(s.Lines, " ")) {
 		flag, values, _ := strings.Cut(word, "=")
 		// A number of hosts may depend on --hosts.
 		if given(flag) && !(flag == "hosts" && strings.Contains(values, "hosts")) {
@@ -500,10 +500,10 @@ func (q *Request) combine(axes []axis) (runs []Scenario) {
 }
 
 func parseLine(line string, hosts int) (axes []axis) {
-	for _, word := range strings.Fields(line) {
+	for word := range strings.FieldsSeq(line) {
 		flag, list, _ := strings.Cut(word, "=")
 		a := axis{flag: flag}
-		for _, v := range strings.Split(strings.ReplaceAll(list, "hosts", strconv.Itoa(hosts)), ",") {
+		for v := range strings.SplitSeq(strings.ReplaceAll(list, "hosts", strconv.Itoa(hosts)), ",") {
 			from, to, isRange := strings.Cut(v, "..")
 			if !isRange {
 				a.values = append(a.values, v)

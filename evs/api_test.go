@@ -79,7 +79,7 @@ func TestAPI(t *testing.T) {
 		return
 	}
 	before := strings.Split(string(want), "\n")
-	for _, line := range strings.Split(got, "\n") {
+	for line := range strings.SplitSeq(got, "\n") {
 		if !slices.Contains(before, line) {
 			t.Errorf("new or changed: %s", line)
 		}

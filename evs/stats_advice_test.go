@@ -159,7 +159,7 @@ func TestAdviceNamesHost(t *testing.T) {
 func TestAbsence(t *testing.T) {
 	var a absence
 	now, got := time.Unix(1, 0), ""
-	for _, cause := range strings.Split("a aaaaabbbbbbbbbbb a    bbb   ", "") { // one each second
+	for cause := range strings.SplitSeq("a aaaaabbbbbbbbbbb a    bbb   ", "") { // one each second
 		switch warn, over := a.look(now, strings.TrimSpace(cause)); {
 		case warn:
 			got += cause

@@ -35,7 +35,7 @@ func TestBendReachesDeep(t *testing.T) {
 	r := same()
 	v := wire.Validator{Cluster: cluster}
 	wanted := map[wire.Verdict]bool{}
-	for k := wire.OK; k < wire.NumVerdicts; k++ {
+	for k := range wire.NumVerdicts {
 		first := k == wire.Short || k == wire.BadVersion || k == wire.BadCluster || k == wire.BadLength || k == wire.BadChecksum
 		sealing := k == wire.NotSealed || k == wire.BadConfig || k == wire.BadSeal || k == wire.Replayed
 		wanted[k] = !first && !sealing

@@ -116,8 +116,8 @@ func (c *checkpoint) follow(v reflect.Value) {
 		case reflect.TypeFor[wire.Encoder](), reflect.TypeFor[wire.Decoder](), reflect.TypeFor[netip.Addr]():
 			return
 		}
-		for i := range v.NumField() {
-			c.follow(v.Field(i))
+		for _, field := range v.Fields() {
+			c.follow(field)
 		}
 	}
 }

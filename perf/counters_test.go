@@ -34,7 +34,7 @@ type snapshot struct {
 
 func TestEachWalksInOrderWithNames(t *testing.T) {
 	s := snapshot{
-		Base: Base{Passes: 1}, embedded: embedded{Shared: 99}, GSOTrains: 2, NACKs: 3, Waiting: -4, Full: true,
+		Passes: 1, Shared: 99, GSOTrains: 2, NACKs: 3, Waiting: -4, Full: true,
 		Inner: inner{Sent: 5, Dropped: [2]uint64{6, 7}}, Next: &inner{Sent: 8},
 		Renamed: 9, Left: 10, hidden: 11, Text: "x",
 	}

@@ -95,7 +95,7 @@ func newProbe(k kernel, v6 bool) (_ *probe, err error) {
 		GSO: State{Mode: ModeOn}, MaxSegments: batch.SafeSegments, MaxTrainBytes: batch.MaxTrainBytes,
 		Batch: reserveChunks, RingSlots: reserveChunks, SlotBytes: batch.ChunkBytes,
 	}
-	pl := &plan{Config: Config{Arena: batch.NewArena(nil)}, v6: v6} // the reserve is enough
+	pl := &plan{Arena: batch.NewArena(nil), v6: v6} // the reserve is enough
 	b := &base{kernel: k, plan: pl, status: &p.status}
 	p.sender, p.receiver = newSender(b, p.fds[0]), newReceiver(b, udpPath{b}, []source{{fd: p.fds[1], read: k.recvmmsg}})
 	return p, nil

@@ -3,6 +3,7 @@ package sock
 import (
 	"errors"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,10 +18,8 @@ import (
 // refuse makes setsockopt fail for the given options.
 func refuse(err error, options ...[2]int) func(level, option, value int) error {
 	return func(level, option, value int) error {
-		for _, o := range options {
-			if o == [2]int{level, option} {
-				return err
-			}
+		if slices.Contains(options, [2]int{level, option}) {
+			return err
 		}
 		return nil
 	}

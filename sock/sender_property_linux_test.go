@@ -179,8 +179,8 @@ func newSendWorld(t *testing.T, r *rand.Rand, memory []byte) *sendWorld {
 		loses: oneOf(r, 0, 0, 0.1, 0.7), breaks: oneOf(r, 0, 0, 0, 0.03),
 	}
 	b := &base{kernel: k, status: new(status), plan: &plan{
-		Config: Config{Group: oneOf(r, everyone, modelGroup)},
-		ifi:    &net.Interface{MTU: 1500, HardwareAddr: make([]byte, 6)},
+		Group: oneOf(r, everyone, modelGroup),
+		ifi:   &net.Interface{MTU: 1500, HardwareAddr: make([]byte, 6)},
 	}}
 	info := Info{Local: modelSelf, TTL: k.ttl, GSO: State{Mode: ModeOn}, MaxSegments: batch.SafeSegments, MaxTrainBytes: batch.MaxTrainBytes}
 	switch r.IntN(6) {

@@ -207,11 +207,11 @@ func openLinks(ctx context.Context, settings *conf.Settings, c evs.Config) (all 
 		func(a netip.AddrPort) netip.AddrPort { return shiftPort(a, 20_000) })
 	s, err := evs.ListenContext(ctx, c)
 	if err != nil {
-		return []doctor.Link{{Socket: doctor.Socket{Err: settings.Locate(err)}}}
+		return []doctor.Link{{Err: settings.Locate(err)}}
 	}
 	defer s.Close()
 	if len(c.Links) == 0 {
-		return []doctor.Link{{Socket: doctor.Socket{Info: s.Info(), Degradations: s.Degradations(), Host: s.CheckHost()}}}
+		return []doctor.Link{{Info: s.Info(), Degradations: s.Degradations(), Host: s.CheckHost()}}
 	}
 	s.CheckLinks()
 	layout := layoutOf(ctx, s, c)

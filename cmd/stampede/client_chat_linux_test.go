@@ -111,7 +111,7 @@ func TestTopAtATerminal(t *testing.T) {
 	if strings.Count(text, "\x1b[2J\x1b[H") != 1 || strings.Count(text, "\x1b[H") != 2 || strings.Count(text, "\n") != 18 {
 		t.Errorf("%q", text)
 	}
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		line = strings.NewReplacer("\x1b[2J", "", "\x1b[H", "", "\x1b[K", "", "\x1b[J", "", "\r", "").Replace(line)
 		if len([]rune(line)) > 60 {
 			t.Errorf("%q is longer than the terminal", line)

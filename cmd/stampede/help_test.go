@@ -36,7 +36,7 @@ func TestEveryVerbHasLongHelpWithAnExample(t *testing.T) {
 		if v.Short == "" || strings.HasSuffix(v.Short, ".") || len(v.Long) <= len(v.Short) {
 			t.Errorf("%s: short help %q, long %q", v.CommandPath(), v.Short, v.Long)
 		}
-		for _, line := range strings.Split(strings.ReplaceAll(v.Example, "&&\n", "&&"), "\n") {
+		for line := range strings.SplitSeq(strings.ReplaceAll(v.Example, "&&\n", "&&"), "\n") {
 			if !strings.HasPrefix(line, "  ") || !strings.Contains(line, v.CommandPath()) {
 				t.Errorf("%s: example %q", v.CommandPath(), line)
 			}
@@ -107,7 +107,7 @@ func TestManyFlagsAreInGroups(t *testing.T) {
 // Examples, in the help and in the manual, name verbs and flags that exist.
 func TestExamplesParse(t *testing.T) {
 	for _, v := range verbs() {
-		for _, line := range strings.Split(v.Example, "\n") {
+		for line := range strings.SplitSeq(v.Example, "\n") {
 			parse(t, line)
 		}
 	}

@@ -130,7 +130,7 @@ func TestNoDelay(t *testing.T) {
 		w := newWorld(t, 1, n, small)
 		w.delay = 0
 		w.form()
-		for sent := 0; sent < 1000; sent++ { // more than the history
+		for range 1000 { // more than the history
 			w.must("room in the queue", time.Second, func() bool { return w.nodes[0].send(engine.Safe, 10_000) })
 		}
 		w.finish()

@@ -194,7 +194,7 @@ func TestExamples(t *testing.T) {
 func TestManual(t *testing.T) {
 	plain.need(t)
 	symbols := readelf(t, "--dyn-syms", filepath.Join(plain.dir(), "libevs.so.4"))
-	for _, f := range strings.Fields(symbols) {
+	for f := range strings.FieldsSeq(symbols) {
 		name, _, _ := strings.Cut(f, "@")
 		if !strings.HasPrefix(name, "evs_") {
 			continue

@@ -154,7 +154,7 @@ func TestBinaryInterface(t *testing.T) {
 	plain.need(t)
 	library := filepath.Join(plain.dir(), "libevs.so.4.0.0")
 	var got []string
-	for _, line := range strings.Split(readelf(t, "--dyn-syms", library), "\n") {
+	for line := range strings.SplitSeq(readelf(t, "--dyn-syms", library), "\n") {
 		f := strings.Fields(line)
 		if len(f) == 8 && f[3] == "FUNC" && f[4] == "GLOBAL" && f[6] != "UND" {
 			got = append(got, f[7])
@@ -178,7 +178,7 @@ func TestBinaryInterface(t *testing.T) {
 		}
 	}
 	// libgcc_s is for exceptions, the loader for thread-local variables.
-	for _, line := range strings.Split(readelf(t, "-d", library), "\n") {
+	for line := range strings.SplitSeq(readelf(t, "-d", library), "\n") {
 		if strings.Contains(line, "(NEEDED)") && !strings.Contains(line, "[libc.so.") &&
 			!strings.Contains(line, "[libgcc_s.so.") && !strings.Contains(line, "[ld-linux") {
 			t.Errorf("libevs needs more than libc: %s", line)
@@ -193,7 +193,7 @@ func TestArchive(t *testing.T) {
 	archive := filepath.Join(plain.dir(), "libevs.a")
 	out := testenv.Output(t, exec.Command("nm", "--defined-only", "--extern-only", "--format=posix", archive))
 	count := 0
-	for _, line := range strings.Split(strings.TrimSpace(out), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(out), "\n") {
 		name, _, isSymbol := strings.Cut(line, " ")
 		switch {
 		case strings.HasPrefix(name, "evs_"):

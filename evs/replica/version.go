@@ -22,7 +22,7 @@ func (m *machine) setRules(own Machine, o *Options) error {
 		return fmt.Errorf("Options.KeepBytes is %d: it cannot be negative", o.KeepBytes)
 	}
 	m.sessions.Rules = replication.Rules{
-		Versions:  replication.Versions{Min: o.MinVersion, Max: o.MaxVersion, Revision: replication.Revision},
+		Min: o.MinVersion, Max: o.MaxVersion, Revision: replication.Revision,
 		KeepBytes: cmp.Or(o.KeepBytes, 64<<20), Step: stepFunc(stepper, &m.sessions, &m.queue.activity),
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 
 // parseMembers reads a list such as "1 2'", where the prime marks a host that has only been down.
 func parseMembers(list string) (members []evs.Member, onlyDown []evs.ProcessorID) {
-	for _, word := range strings.Fields(list) {
+	for word := range strings.FieldsSeq(list) {
 		id := evs.ProcessorID(word[0] - '0')
 		members = append(members, evs.Member{ID: id})
 		if strings.HasSuffix(word, "'") {

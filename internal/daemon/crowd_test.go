@@ -189,7 +189,7 @@ type storedEvents struct {
 }
 
 func newStoredEvents(t *testing.T) *storedEvents {
-	return &storedEvents{t: t, clientMemory: clientMemory{limit: 10 * blockBytes}, pieces: map[*account][]piece{}}
+	return &storedEvents{t: t, limit: 10 * blockBytes, pieces: map[*account][]piece{}}
 }
 
 func (m *storedEvents) open(uid uint32, name string) (a *account) {

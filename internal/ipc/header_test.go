@@ -167,8 +167,8 @@ func setToOne(v reflect.Value) {
 	case v.Kind() == reflect.Array:
 		setToOne(v.Index(0))
 	case v.Kind() == reflect.Struct:
-		for i := range v.NumField() {
-			setToOne(v.Field(i))
+		for _, field := range v.Fields() {
+			setToOne(field)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		keys, err := Parse(text)
 		if err != nil {
-			for _, word := range strings.Fields(string(text)) {
+			for word := range strings.FieldsSeq(string(text)) {
 				if len(word) >= 40 && strings.Contains(err.Error(), word) {
 					t.Errorf("the error shows %q: %v", word, err)
 				}

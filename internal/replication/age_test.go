@@ -95,7 +95,7 @@ func TestFullTableEvictsTheSameSessionsAsASearch(t *testing.T) {
 		add := func(retired bool, dropped uint64) {
 			last++
 			identity := strconv.Itoa(r.IntN(c.identities))
-			o.add(&session{SessionKey: SessionKey{ID: last}, identity: identity, retired: retired, dropped: dropped})
+			o.add(&session{ID: last, identity: identity, retired: retired, dropped: dropped})
 		}
 		for i := range maxSessions + c.retired {
 			add(i < c.retired, 0)

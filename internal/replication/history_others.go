@@ -56,7 +56,7 @@ func (s *strangers) onMessage(from uint32, kind messageKind, lineage uint64, r r
 			return
 		}
 		i = len(s.list)
-		s.list = append(s.list, stranger{state: state{from: from, lineage: lineage}})
+		s.list = append(s.list, stranger{from: from, lineage: lineage})
 		s.changed = true
 	}
 	o := &s.list[i]

@@ -334,7 +334,7 @@ func (c *session) append(b []byte, revision int) []byte {
 }
 
 func (r *reader) session(revision int) *session {
-	c := &session{SessionKey: SessionKey{ID: r.uint()}, last: r.uint()}
+	c := &session{ID: r.uint(), last: r.uint()}
 	copy(c.Secret[:], r.take(len(c.Secret)))
 	if c.retired = r.bool(); revision > 0 {
 		c.identity, c.watched, c.dropped = r.identity(), r.bool(), r.uint()

@@ -215,7 +215,7 @@ func TestSessionLimits(t *testing.T) {
 	if a := s.send(first, 3, 2, "c"); len(a.Results) != 1 || a.Err != nil {
 		t.Errorf("after the acknowledgement it gets %d results and %v", len(a.Results), a.Err)
 	}
-	s.outside.add(&session{SessionKey: SessionKey{ID: 1}, bytes: maxResultBytes - 100})
+	s.outside.add(&session{ID: 1, bytes: maxResultBytes - 100})
 	if s.send(1, 1, 0); len(s.outside.byID) != 1 || s.outside.bytes > maxResultBytes {
 		t.Errorf("%d sessions hold %d bytes", len(s.outside.byID), s.outside.bytes)
 	}
@@ -307,7 +307,7 @@ func testSavedAndRestored(t *testing.T, s *stepper) {
 // Later entries would give such an ID again, or let such a number wrap around. The next snapshot would then be unreadable.
 func TestImpossibleSnapshotsAreRefused(t *testing.T) {
 	for name, damage := range map[string]func(*stepper){
-		"a session of a later entry": func(s *stepper) { s.outside.add(&session{SessionKey: SessionKey{ID: s.last.index + 1}}) },
+		"a session of a later entry": func(s *stepper) { s.outside.add(&session{ID: s.last.index + 1}) },
 		"a client of a later entry":  func(s *stepper) { s.link(&client{id: s.last.index + 1}) },
 		"one client twice":           func(s *stepper) { s.link(&client{id: 1}); s.link(&client{id: 2}); s.newest.id = 1 },
 		"the highest index":          func(s *stepper) { s.last.index = math.MaxUint64 },

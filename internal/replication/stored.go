@@ -35,7 +35,7 @@ func Override(s *Stored, voters []uint32, random uint64) (Write, error) {
 	}
 	epoch = max(epoch, s.Promised) + 1
 	return Write{
-		Head:    Head{Lineage: newLineage(generation(s.Lineage)+1, random, s.Lineage), Promised: epoch, Counts: true, Committed: index + 1},
+		Lineage: newLineage(generation(s.Lineage)+1, random, s.Lineage), Promised: epoch, Counts: true, Committed: index + 1,
 		First:   index + 1,
 		Entries: []Entry{{epoch, Voters, appendIDs(nil, voters)}},
 	}, nil

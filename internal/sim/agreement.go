@@ -185,7 +185,7 @@ const recoveryFromLies = 3 * time.Second
 // still deliver.
 func (w *world) sendToAll() {
 	for _, n := range w.nodes {
-		w.send(&source{send: send{Guarantee: guarantee{any: true}, Size: span{1, 2000}}, node: n, left: 4})
+		w.send(&source{Guarantee: guarantee{any: true}, Size: span{1, 2000}, node: n, left: 4})
 	}
 }
 

@@ -83,7 +83,7 @@ func (w *world) newReplica(n *node) {
 	if n.replica = nil; len(w.script.voters) == 0 {
 		return
 	}
-	n.replica = &replica{Host: trial.Host{
+	n.replica = &replica{
 		ID: uint32(n.id), Judge: &w.judge, Now: func() int64 { return n.clock.at(w.Now) },
 		Send: func(m *replication.Message, data []byte) {
 			if w.draining {
@@ -92,8 +92,7 @@ func (w *world) newReplica(n *node) {
 			n.waiting = append(n.waiting, message{
 				size: len(data), guarantee: wire.Guarantee(m.Guarantee - replication.Unordered), payload: data, to: wire.ProcessorID(m.To),
 			})
-		},
-	}}
+		}}
 	if w.script.versions > 0 && n.id == w.script.voters[0] {
 		if n.replica.Skew = -int64(time.Hour); len(w.script.voters) > 2 {
 			n.replica.Skew = int64(time.Hour)

@@ -78,7 +78,7 @@ type load struct {
 
 func (c load) run(w *world) {
 	for _, n := range w.nodesOf(c.IDs) {
-		s := &source{send: send{Guarantee: c.Guarantee, Size: c.Size}, node: n}
+		s := &source{Guarantee: c.Guarantee, Size: c.Size, node: n}
 		n.sendsUntil = never
 		if c.Rate == 0 {
 			n.flood = s

@@ -10,7 +10,7 @@ import (
 
 // flood is the plan of a flood of small messages on three hosts.
 func flood() Plan {
-	return Plan{Workload: Workload{Senders: 3, Clients: 1, Size: 64, Guarantee: evs.Agreed}, Site: Site{Hosts: 3}}
+	return Plan{Senders: 3, Clients: 1, Size: 64, Guarantee: evs.Agreed, Hosts: 3}
 }
 
 var allGuarantees = []evs.Guarantee{evs.Agreed, evs.Unordered, evs.FIFO, evs.Safe}
@@ -146,7 +146,7 @@ func TestBareEchoChecksWhatArrives(t *testing.T) {
 }
 
 func TestSwappedCommandsOfAStreamCountAsDamaged(t *testing.T) {
-	tally, command := NewTally(&Plan{Workload: Workload{Senders: 1, Stream: true}}), make([]byte, 64)
+	tally, command := NewTally(&Plan{Senders: 1, Stream: true}), make([]byte, 64)
 	for _, number := range []uint64{1, 3, 2, 4} {
 		Label(command, 1<<hostShift|number, 0)
 		tally.Apply(command)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -162,10 +163,8 @@ func (e *Event) checkChange() error {
 		return fmt.Errorf("configuration %v has no members", e.Config)
 	}
 	for _, ids := range [...][]uint32{e.Members, e.Left, e.Joined} {
-		for _, id := range ids {
-			if id == 0 {
-				return fmt.Errorf("configuration %v: processor id 0 is not valid", e.Config)
-			}
+		if slices.Contains(ids, 0) {
+			return fmt.Errorf("configuration %v: processor id 0 is not valid", e.Config)
 		}
 	}
 	return nil

@@ -37,7 +37,7 @@ func documented(t *testing.T) []string {
 		t.Fatal(err)
 	}
 	var lines []string
-	for _, l := range strings.Split(string(text), "\n") {
+	for l := range strings.SplitSeq(string(text), "\n") {
 		if strings.HasPrefix(l, "{") {
 			lines = append(lines, l+"\n")
 		}
@@ -481,7 +481,7 @@ func FuzzReader(f *testing.F) {
 		if err != io.EOF || !reflect.DeepEqual(plain(got), plain(events)) {
 			t.Fatalf("%q was written as\n%swhich was read as %+v, %v", text, again, got, err)
 		}
-		for _, line := range bytes.Split(bytes.TrimSuffix(again, []byte("\n")), []byte("\n")) {
+		for line := range bytes.SplitSeq(bytes.TrimSuffix(again, []byte("\n")), []byte("\n")) {
 			if len(line) > 0 && !json.Valid(line) {
 				t.Fatalf("no JSON: %s", line)
 			}

@@ -39,10 +39,9 @@ func New(o Options) *Checker {
 	if o.MaxViolations <= 0 {
 		o.MaxViolations = 100
 	}
-	return &Checker{options: o, records: records{
+	return &Checker{options: o,
 		lifeOf: map[trace.Processor]*life{}, processorOf: map[uint32]*processor{}, configOf: map[trace.Config]*config{},
-		transitionOf: map[[2]*config]*transition{}, stayOf: map[stayKey]*stay{}, groupsOf: map[string]int32{},
-	}}
+		transitionOf: map[[2]*config]*transition{}, stayOf: map[stayKey]*stay{}, groupsOf: map[string]int32{}}
 }
 
 // Add adds the next event of a life and does not keep e. An error means that the

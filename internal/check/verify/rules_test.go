@@ -31,7 +31,7 @@ type script struct {
 func parseScript(t *testing.T, text string) *script {
 	t.Helper()
 	s := &script{}
-	for _, line := range strings.Split(strings.TrimSpace(text), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
 		name, rest, ok := strings.Cut(line, ":")
 		if !ok {
 			t.Fatalf("no life is named in %q", line)
@@ -39,7 +39,7 @@ func parseScript(t *testing.T, text string) *script {
 		w := scriptLife{who: parseLife(t, strings.TrimSpace(name))}
 		w.add(trace.Event{Kind: trace.Start})
 		running := false
-		for _, word := range strings.Fields(rest) {
+		for word := range strings.FieldsSeq(rest) {
 			switch word {
 			case "running":
 				running = true
@@ -125,10 +125,10 @@ func parseView(t *testing.T, s string) (id trace.Config, members, more []uint32)
 	name, rest, _ := strings.Cut(s, "{")
 	id = parseConfig(t, name)
 	list, extra, _ := strings.Cut(rest, "}")
-	for _, m := range strings.Split(list, ",") {
+	for m := range strings.SplitSeq(list, ",") {
 		members = append(members, uint32(atoi(t, m)))
 	}
-	for _, m := range strings.Split(strings.TrimPrefix(extra, "-"), "-") {
+	for m := range strings.SplitSeq(strings.TrimPrefix(extra, "-"), "-") {
 		if m != "" {
 			more = append(more, uint32(atoi(t, m)))
 		}

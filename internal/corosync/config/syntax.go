@@ -67,7 +67,7 @@ var validName = regexp.MustCompile(`^[\w/-]+$`)
 
 // parse returns the sections and entries in the text of a file. Errors do not quote lines, which may hold a secret.
 func parse(path string, text []byte) (*section, error) {
-	open := []*section{{entry: entry{place: path}}}
+	open := []*section{{place: path}}
 	number := 0
 	for line := range strings.Lines(string(input.Text(text))) {
 		number++

@@ -189,7 +189,7 @@ func TestWidth(t *testing.T) {
 			Epoch: 1 << 60, Representative: self, Sequencer: 101, Members: []evs.Member{self, other},
 			Addresses: []string{"[2001:db8:1234:5678::ffff]:55001", "[2001:db8:1234:5678::fffe]:55001"},
 		},
-		Others:  []evs.OtherProcessor{{ID: 102, LastHeard: now.Stats.Now, Measured: evs.Measured{RoundTrip: 123456789, Datagrams: 1e9, Lost: 123456789, Lag: 123456}}},
+		Others:  []evs.OtherProcessor{{ID: 102, LastHeard: now.Stats.Now, RoundTrip: 123456789, Datagrams: 1e9, Lost: 123456789, Lag: 123456}},
 		Missing: []evs.OtherProcessor{{ID: 103, LastHeard: time.Unix(0, 0), Trouble: "it does not hear this processor"}},
 	}
 	now.Stats.Server, now.Stats.Processor = map[string]uint64{"slow": 1e9}, map[string]uint64{}

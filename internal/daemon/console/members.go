@@ -61,7 +61,7 @@ func MembersOf(s *daemon.Status) Members {
 		all.found = []Member{{Member: s.Self, Address: s.Network.Local, Roles: []string{"self", "waiting"}}}
 		for _, o := range s.Others {
 			if o.Present {
-				all.found = append(all.found, Member{Member: evs.Member{ID: o.ID}, Address: o.Address.String(), Roles: []string{"found"}, LastHeard: o.LastHeard})
+				all.found = append(all.found, Member{ID: o.ID, Address: o.Address.String(), Roles: []string{"found"}, LastHeard: o.LastHeard})
 			}
 		}
 	}

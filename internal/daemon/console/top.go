@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -22,9 +23,7 @@ func Counters(s *daemon.Stats) map[string]uint64 {
 	for name, n := range s.Server {
 		all["daemon_"+name] = n
 	}
-	for name, n := range s.Processor {
-		all[name] = n
-	}
+	maps.Copy(all, s.Processor)
 	return all
 }
 

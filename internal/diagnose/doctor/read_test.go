@@ -8,8 +8,6 @@ import (
 	"testing"
 	"testing/fstest"
 	"time"
-
-	"stampede/internal/kernel/udpstat"
 )
 
 // made returns the files of a machine that does not exist, by their names without the
@@ -36,7 +34,7 @@ func TestKernelIsRead(t *testing.T) {
 		"proc/net/snmp6": "Udp6InDatagrams 10\nUdp6RcvbufErrors 20\nUdp6InCsumErrors 30\n",
 	}).read("eth0").Kernel
 	want := Kernel{Release: "6.18.1", ReceiveMax: 212992, SendMax: 212993, Budget: 300, Backlog: 1000, BusyPoll: 50,
-		Softirqs: 26, BacklogDrops: 4, Squeezes: 6, Counters: udpstat.Counters{Received: 1010, BufferErrors: 25, ChecksumErrors: 30}}
+		Softirqs: 26, BacklogDrops: 4, Squeezes: 6, Received: 1010, BufferErrors: 25, ChecksumErrors: 30}
 	if k != want {
 		t.Errorf("got  %+v\nwant %+v", k, want)
 	}
@@ -80,7 +78,7 @@ func TestCoresMemoryAndCardAreRead(t *testing.T) {
 
 func TestCardBelowBridgeIsRead(t *testing.T) {
 	texts := map[string]string{}
-	for _, entry := range strings.Fields(`br0/bridge/stp_state br0/speed=100000 br0/lower_a0 br0/lower_eno1 br0/lower_eno2
+	for entry := range strings.FieldsSeq(`br0/bridge/stp_state br0/speed=100000 br0/lower_a0 br0/lower_eno1 br0/lower_eno2
 		a0/speed=100000  eno1/device eno1/carrier=0  eno2/device eno2/speed=25000 eno2/gro_flush_timeout=7`) {
 		name, text, _ := strings.Cut(entry, "=")
 		texts["sys/class/net/"+name] = text

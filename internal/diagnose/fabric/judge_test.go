@@ -17,7 +17,7 @@ type world func(test Test, from, to int) (lost, rate float64)
 func resultOf(n int, chance *rand.Rand, w world) *Result {
 	var all []HostResult
 	for i := range n {
-		all = append(all, HostResult{Name: fmt.Sprint("node", i+1), Datagram: 1472, Card: Card{Interface: "eth0", MTU: 1500}})
+		all = append(all, HostResult{Name: fmt.Sprint("node", i+1), Datagram: 1472, Interface: "eth0", MTU: 1500})
 	}
 	r := newResult(all)
 	for test := range UnicastAlone + 1 {

@@ -29,7 +29,7 @@ func TestRecord(t *testing.T) {
 	} {
 		o := outcome{
 			task:  task{c.test, 0, 1, flow{Bytes: 1000, Window: 16, Trains: c.test == UnicastAlone}},
-			sent:  sent{Count: 1000, Ended: 10 * time.Millisecond, Held: 5 * time.Millisecond},
+			Count: 1000, Ended: 10 * time.Millisecond, Held: 5 * time.Millisecond,
 			heard: probe.Tally{Count: probe.Count{First: 1, Last: 1000, Received: 990}, Gaps: 10},
 		}
 		r := newResult(make([]HostResult, 2))
@@ -54,7 +54,7 @@ func TestMeter(t *testing.T) {
 }
 
 func TestDuplicatesAreCounted(t *testing.T) {
-	o := outcome{task: task{UnicastSingle, 0, 1, flow{Bytes: 1000, Window: 16}}, sent: sent{Count: 2000}}
+	o := outcome{task: task{UnicastSingle, 0, 1, flow{Bytes: 1000, Window: 16}}, Count: 2000}
 	for n := range uint32(2000) {
 		o.heard.Add(n + 1)
 		o.heard.Add(n + 1)
@@ -69,7 +69,7 @@ func TestDuplicatesAreCounted(t *testing.T) {
 
 func TestReadCard(t *testing.T) {
 	files := fstest.MapFS{}
-	for _, entry := range strings.Fields(`
+	for entry := range strings.FieldsSeq(`
 		test0/device test0/speed=25000 test0/mtu=9000 test0/carrier=1 test0/duplex=full test0/statistics/rx_crc_errors=7 test0/statistics/rx_bytes=900
 		test1/device test1/speed=-1 test1/carrier=0  test2/speed=4294967295
 		guest/speed=100000 guest/duplex=half guest/carrier=1 guest/carrier_down_count=3 guest/statistics/rx_bytes=50

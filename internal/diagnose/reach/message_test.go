@@ -12,8 +12,8 @@ import (
 
 func randomMessage(r *rand.Rand) message {
 	m := message{
-		Header: probe.Header{Kind: probe.Probe + probe.Kind(r.IntN(3)), Way: uint8(r.IntN(int(ladder) + 1)), Cluster: r.Uint64(), Sender: max(r.Uint64(), 1),
-			To: r.Uint64(), Sent: r.Int64(), Number: r.Uint32()}, entries: []entry{}, name: string(bytes.Repeat([]byte{'n'}, r.IntN(maxName+1))),
+		Kind: probe.Probe + probe.Kind(r.IntN(3)), Way: uint8(r.IntN(int(ladder) + 1)), Cluster: r.Uint64(), Sender: max(r.Uint64(), 1),
+		To: r.Uint64(), Sent: r.Int64(), Number: r.Uint32(), entries: []entry{}, name: string(bytes.Repeat([]byte{'n'}, r.IntN(maxName+1))),
 	}
 	if m.Kind == probe.Report {
 		for range r.IntN(4) {
@@ -59,8 +59,8 @@ func TestFormatStays(t *testing.T) {
 		"6e6f6465376600000000000000c0050200010000000900000008000000000000000000000000000000000000000000000000" +
 		"0000000000000000000000000000000000000000000000000000000000000000000000000000000000000000"
 	m := message{
-		Header: probe.Header{Kind: probe.Report, Way: 3, Cluster: 0x11, Sender: 0x22, To: 0x33, Sent: 0x44, Number: 0x55, Guest: true},
-		name:   "node7", entries: []entry{{ID: 0x66, Largest: 1472, Whole: 2, Ways: [numWays]probe.Count{{First: 1, Last: 9, Received: 8}}}},
+		Kind: probe.Report, Way: 3, Cluster: 0x11, Sender: 0x22, To: 0x33, Sent: 0x44, Number: 0x55, Guest: true,
+		name: "node7", entries: []entry{{ID: 0x66, Largest: 1472, Whole: 2, Ways: [numWays]probe.Count{{First: 1, Last: 9, Received: 8}}}},
 	}
 	if got := hex.EncodeToString(m.encode(150)); got != want {
 		t.Errorf("%s, want\n%s", got, want)

@@ -229,7 +229,7 @@ func (r *run) sendProbes(to netip.AddrPort, id uint64, first Way, numbers []uint
 
 func (r *run) newProbe(w Way, to uint64, number *uint32, length int) []byte {
 	*number++
-	m := message{Header: probe.Header{Kind: probe.Probe, Way: uint8(w), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: to, Sent: r.now, Number: *number}, name: r.Name}
+	m := message{Kind: probe.Probe, Way: uint8(w), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: to, Sent: r.now, Number: *number, name: r.Name}
 	return m.encode(length)
 }
 
@@ -277,7 +277,7 @@ func (r *run) sendReports() error {
 	}
 	room := max((r.info.DatagramBytes-probe.HeaderBytes-maxName)/entryBytes, 1) // entries in a datagram
 	for from := 0; from == 0 || from < len(r.order); from += room {
-		m := message{Header: probe.Header{Kind: probe.Report, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest}, name: r.Name}
+		m := message{Kind: probe.Report, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, name: r.Name}
 		for _, h := range r.order[from:min(from+room, len(r.order))] {
 			h.heard.ID = h.id
 			m.entries = append(m.entries, h.heard)
@@ -441,14 +441,14 @@ func (r *run) takeProbe(h *peer, m *message, length int) error {
 	if r.guest && !h.answers && m.To == 0 {
 		return r.ask(h)
 	}
-	answer := message{Header: probe.Header{Kind: probe.Echo, Way: m.Way, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: m.Sent, Number: m.Number}}
+	answer := message{Kind: probe.Echo, Way: m.Way, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: m.Sent, Number: m.Number}
 	return r.send(h.address, answer.encode(0))
 }
 
 // ask sends a probe whose echo proves that a host receives what is sent to its address.
 func (r *run) ask(h *peer) error {
 	h.numbers[Unicast]++
-	m := message{Header: probe.Header{Kind: probe.Probe, Way: uint8(Unicast), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: h.proof, Number: h.numbers[Unicast]}}
+	m := message{Kind: probe.Probe, Way: uint8(Unicast), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: h.proof, Number: h.numbers[Unicast]}
 	return r.send(h.address, m.encode(0))
 }
 

@@ -160,14 +160,14 @@ func TestHostileInput(t *testing.T) {
 	before := r.counters
 	arrive([]byte("GET / HTTP/1.1\r\n\r\n"))
 	arrive(make([]byte, batch.RuntBytes)) // ends a train, and counts nowhere
-	broken := (&message{Header: probe.Header{Kind: probe.Probe, Sender: 5, Cluster: 1}}).encode(100)
+	broken := (&message{Kind: probe.Probe, Sender: 5, Cluster: 1}).encode(100)
 	broken[60] = 1
 	arrive(broken)
-	arrive((&message{Header: probe.Header{Kind: 99, Sender: 5, Cluster: 1}}).encode(0))
-	arrive((&message{Header: probe.Header{Kind: probe.Probe, Sender: 5, Cluster: 2}}).encode(0))
-	arrive((&message{Header: probe.Header{Kind: probe.Probe, Sender: r.id, Cluster: 1}}).encode(0))
-	arrive((&message{Header: probe.Header{Kind: probe.Echo, Sender: 5, Cluster: 1, To: 77}}).encode(0))
-	arrive((&message{Header: probe.Header{Kind: probe.Probe, Sender: w.runs[1].id, Cluster: 1}}).encode(0))
+	arrive((&message{Kind: 99, Sender: 5, Cluster: 1}).encode(0))
+	arrive((&message{Kind: probe.Probe, Sender: 5, Cluster: 2}).encode(0))
+	arrive((&message{Kind: probe.Probe, Sender: r.id, Cluster: 1}).encode(0))
+	arrive((&message{Kind: probe.Echo, Sender: 5, Cluster: 1, To: 77}).encode(0))
+	arrive((&message{Kind: probe.Probe, Sender: w.runs[1].id, Cluster: 1}).encode(0))
 	c := r.counters
 	for name, got := range map[string][2]uint64{
 		"foreign": {c.Foreign - before.Foreign, 1}, "damaged": {c.Damaged - before.Damaged, 1}, "absurd": {c.Absurd - before.Absurd, 1},
@@ -182,9 +182,9 @@ func TestHostileInput(t *testing.T) {
 		t.Errorf("%+v, %d hosts", c, len(r.order))
 	}
 	for i := range uint64(1000) {
-		arrive((&message{Header: probe.Header{Kind: probe.Probe, Sender: 1 << (20 + i%40), Cluster: 1, Number: uint32(i)}, name: "\x1b[2J\xff"}).encode(0))
-		arrive((&message{Header: probe.Header{Kind: probe.Probe, Sender: 1<<30 + i, Cluster: 1}}).encode(0))
-		m := message{Header: probe.Header{Kind: probe.Report, Sender: 1 << 20, Cluster: 1}}
+		arrive((&message{Kind: probe.Probe, Sender: 1 << (20 + i%40), Cluster: 1, Number: uint32(i), name: "\x1b[2J\xff"}).encode(0))
+		arrive((&message{Kind: probe.Probe, Sender: 1<<30 + i, Cluster: 1}).encode(0))
+		m := message{Kind: probe.Report, Sender: 1 << 20, Cluster: 1}
 		for k := range uint64(5) {
 			m.entries = append(m.entries, entry{ID: i<<8 + k})
 		}

@@ -12,7 +12,7 @@ import (
 
 func TestPorts(t *testing.T) {
 	files := fstest.MapFS{}
-	for _, entry := range strings.Fields(`
+	for entry := range strings.FieldsSeq(`
 		eno1/device eno1/speed=1000  eno2/device eno2/speed=1000  eno3/device eno3/speed=25000 eno3/carrier=0
 		bond0/lower_eno1 bond0/lower_eno2 bond0/speed=2000  bond0.5/lower_bond0 bond0.5/speed=2000
 		vnet0/speed=10000  vf0/device vf0/phys_port_name=pf0vf0 vf0/speed=100000  eth0/speed=10000  veth7/speed=10000

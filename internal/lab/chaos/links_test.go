@@ -42,9 +42,9 @@ func TestEventDuringFaultOfOneLinkIsFound(t *testing.T) {
 		l.sent = slices.DeleteFunc(l.sent, func(at int64) bool { return at > event-int64(pause) && at < event })
 		return []history{{host: 1, lives: []*life{l}}}
 	}
-	cable := Done{Fault: Fault{Kind: Cable, Hosts: []int{2}, On: 1}, Began: 2 * second}
-	kill := func(at int64) Done { return Done{Fault: Fault{Kind: Kill, Hosts: []int{2}}, Began: at} }
-	claim := func(k diagnosis.Kind) []logged { return []logged{{Claim: diagnosis.Claim{Kind: k}, at: event}} }
+	cable := Done{Kind: Cable, Hosts: []int{2}, On: 1, Began: 2 * second}
+	kill := func(at int64) Done { return Done{Kind: Kill, Hosts: []int{2}, Began: at} }
+	claim := func(k diagnosis.Kind) []logged { return []logged{{Kind: k, at: event}} }
 	for _, c := range []struct {
 		what    string
 		done    []Done

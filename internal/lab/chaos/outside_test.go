@@ -7,7 +7,7 @@ import (
 
 func TestOnlySeveralClocksExplainATimeAhead(t *testing.T) {
 	clock := func(host int, ahead, began time.Duration) Done {
-		return Done{Fault: Fault{Kind: Clock, Hosts: []int{host}, Ahead: ahead}, Began: int64(began), Ended: int64(began + time.Second)}
+		return Done{Kind: Clock, Hosts: []int{host}, Ahead: ahead, Began: int64(began), Ended: int64(began + time.Second)}
 	}
 	const at = time.Hour
 	both := clock(1, time.Hour, at-time.Second)

@@ -30,7 +30,7 @@ func TestHealthyHostsThatArePartedAreFound(t *testing.T) {
 		{"another host is killed", recent(Fault{Kind: Kill, Hosts: []int{3}}), 0, true},
 		{"another host is cut off", recent(Fault{Kind: Partition, Groups: [][]int{{1, 2}, {3}}}), 0, true},
 		{"a short pause", recent(Fault{Kind: Pause, Hosts: []int{2}, Last: 50 * time.Millisecond}), 50 * time.Millisecond, true},
-		{"an old partition", Done{Fault: Fault{Kind: Partition, Groups: [][]int{{1}, {2, 3}}}, Began: 1, Ended: second}, 0, true},
+		{"an old partition", Done{Kind: Partition, Groups: [][]int{{1}, {2, 3}}, Began: 1, Ended: second}, 0, true},
 		{"a partition", recent(Fault{Kind: Partition, Groups: [][]int{{1}, {2, 3}}}), 0, false},
 		{"a broken link to a third host", recent(Fault{Kind: Link, Hosts: []int{3}, Others: []int{2}}), 0, false},
 		{"the host leaves", recent(Fault{Kind: Leave, Hosts: []int{2}}), 0, false},
@@ -46,7 +46,7 @@ func TestHealthyHostsThatArePartedAreFound(t *testing.T) {
 		at    int64
 		wrong bool
 	}{{2, parted - second/10, false}, {3, parted - second/10, true}, {2, second, true}} {
-		claim := logged{Claim: diagnosis.Claim{Kind: diagnosis.Silence}, host: 1, about: c.about, at: c.at}
+		claim := logged{Kind: diagnosis.Silence, host: 1, about: c.about, at: c.at}
 		if err := checkParted(&Options{}, nil, hosts(0), []logged{claim}, 8*second); (err != nil) != c.wrong {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -9,11 +9,11 @@ import (
 func TestReport(t *testing.T) {
 	const ms = time.Millisecond
 	r := &Result{Formed: 70 * ms, Healed: 31 * ms, Done: []Done{
-		{Fault: Fault{Kind: Sequencer, At: 1500 * ms, Last: 300 * ms, Hosts: []int{1}},
+		{Kind: Sequencer, At: 1500 * ms, Last: 300 * ms, Hosts: []int{1},
 			Silences: []Silence{{3, 331 * ms, false}, {2, 330 * ms, false}}, Later: []Silence{{2, 12 * ms, false}}},
-		{Fault: Fault{Kind: Sequencer, At: 3500 * ms, Last: 200 * ms, Hosts: []int{2}},
+		{Kind: Sequencer, At: 3500 * ms, Last: 200 * ms, Hosts: []int{2},
 			Silences: []Silence{{3, 301 * ms, false}}, Later: []Silence{{3, 14 * ms, false}}},
-		{Fault: Fault{Kind: Loss, At: 9 * time.Second, Last: 2 * time.Second, Hosts: []int{1, 3}, Percent: 5},
+		{Kind: Loss, At: 9 * time.Second, Last: 2 * time.Second, Hosts: []int{1, 3}, Percent: 5,
 			Silences: []Silence{{1, 4 * time.Second, true}}},
 	}}
 	var b strings.Builder

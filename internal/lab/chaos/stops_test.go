@@ -26,7 +26,7 @@ func TestAStopThatLosesSuccessfulSendsIsFound(t *testing.T) {
 		one.add(&trace.Event{Time: stopped + second, Kind: trace.Change, View: trace.Regular, Members: []uint32{1, 3}}, trace.Agreed)
 		return []history{{host: 1, lives: []*life{one}}, {host: 2, lives: []*life{two}}, {host: 3}}
 	}
-	own := Done{Fault: Fault{Kind: Leave, Hosts: []int{2}}, Began: stopped, Ended: stopped + 2*second}
+	own := Done{Kind: Leave, Hosts: []int{2}, Began: stopped, Ended: stopped + 2*second}
 	before := func(f Fault) []Done { return []Done{{Fault: f, Began: stopped - second, Ended: stopped - 1}} }
 	during := func(f Fault) []Done { return []Done{{Fault: f, Began: stopped + 1}} }
 	claim := func(c diagnosis.Claim) []logged { return []logged{{Claim: c, about: 1, at: stopped}} }

@@ -13,7 +13,7 @@ import (
 func machinesOf(addresses ...string) (all []*Machine) {
 	for i, text := range addresses {
 		m := &Machine{Machine: &hosts.Machine{Name: "node" + string(rune('1'+i))}, Address: map[int]netip.Addr{}}
-		for _, word := range strings.Fields(text) {
+		for word := range strings.FieldsSeq(text) {
 			device, prefix, _ := strings.Cut(word, "=")
 			m.about.Addresses = append(m.about.Addresses, interfaceAddress{device, netip.MustParsePrefix(prefix)})
 		}

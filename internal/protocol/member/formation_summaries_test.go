@@ -48,7 +48,7 @@ func TestMembersAnswerForThemselves(t *testing.T) {
 		"another holder": func(s *wire.Summary) { s.Runs[0].Holder = 1 },
 		"other streams":  func(s *wire.Summary) { s.Streams++ },
 	} {
-		a := attempt{proposal: proposal{id: wire.ConfigID{Epoch: 10, Rep: 1}, members: []wire.ProposedMember{{ID: 1}, {ID: 2}}}}
+		a := attempt{id: wire.ConfigID{Epoch: 10, Rep: 1}, members: []wire.ProposedMember{{ID: 1}, {ID: 2}}}
 		second := summaryOf(2, 8, 1)
 		falsify(&second)
 		for _, s := range []wire.Summary{summaryOf(1, 8, 1), second} {

@@ -7,7 +7,7 @@ import "testing"
 func TestFirstKeepsTheID(t *testing.T) {
 	for incarnation, waits := range map[uint64]bool{4: true, 6: false} {
 		o := newProcessor().ownID // its incarnation is 5
-		o.duplicate = duplicate{user: user{incarnation: incarnation, address: there}, since: 1, heard: 1}
+		o.duplicate = duplicate{incarnation: incarnation, address: there, since: 1, heard: 1}
 		if o.mustWait() != waits {
 			t.Errorf("the other one has incarnation %d: waits: %v", incarnation, !waits)
 		}

@@ -33,7 +33,7 @@ func TestCheckCopiesOnlyWithAReason(t *testing.T) {
 		{"its reader is idle", func(f f) { *f = CopyFacts{Periodic: true, HoldsEnded: true, IsIdleOrFull: true} }, ConfigurationEnded},
 	} {
 		facts := CopyFacts{
-			Periodic: true, LowMemory: true, HasBudget: true, MayCharge: true, Backlog: Backlog{Excess: 1, MayGrow: true}, IsBehind: true,
+			Periodic: true, LowMemory: true, HasBudget: true, MayCharge: true, Excess: 1, MayGrow: true, IsBehind: true,
 		}
 		c.change(&facts)
 		if got := facts.Reason(); got != c.want {

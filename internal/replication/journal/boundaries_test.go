@@ -65,8 +65,8 @@ func writeWith(voters, entries int) replication.Write {
 	w := replication.Write{
 		Snapshot: replication.SnapshotInfo{Index: uint64(voters), Voters: make([]uint32, voters)},
 		Entries:  slices.Repeat([]replication.Entry{{Epoch: 1, Body: []byte("entry")}}, entries),
-	}
-	w.Counts = entries%2 == 0
+
+		Counts: entries%2 == 0}
 	return w
 }
 

@@ -26,7 +26,7 @@ func newDoubtBench(t *testing.T) *doubtBench {
 
 func (b *doubtBench) write(bytes int) error {
 	return b.j.Write([]replication.Write{{
-		Head: replication.Head{Lineage: 7, Promised: 1, Counts: true}, First: b.j.state.last + 1,
+		Lineage: 7, Promised: 1, Counts: true, First: b.j.state.last + 1,
 		Entries: []replication.Entry{{Epoch: 1, Kind: replication.Commands, Body: make([]byte, bytes)}},
 	}})
 }
@@ -215,7 +215,7 @@ func TestWitnessedDataNeedTheirChecksumAndHistory(t *testing.T) {
 		}
 		file[i] ^= 1
 	}
-	testenv.Must(t, b.j.Write([]replication.Write{{Head: replication.Head{Lineage: 8}}}))
+	testenv.Must(t, b.j.Write([]replication.Write{{Lineage: 8}}))
 	if got := b.j.Witnessed(); got != nil {
 		t.Errorf("in another history: %q", got)
 	}

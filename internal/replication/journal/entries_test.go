@@ -70,7 +70,7 @@ func longLog(t *testing.T, snapshots ...replication.SnapshotInfo) (dir string) {
 		if i == 3 {
 			e[0].Kind, e[0].Body = replication.Voters, []byte{1, 7}
 		}
-		testenv.Must(t, j.Write([]replication.Write{{Head: replication.Head{Committed: i}, First: i, Entries: e}}))
+		testenv.Must(t, j.Write([]replication.Write{{Committed: i, First: i, Entries: e}}))
 	}
 	j.TrailBytes = math.MaxInt
 	for _, s := range snapshots {

@@ -43,7 +43,7 @@ func TestDamagedFileFailsAStartOnlyIfItIsNeeded(t *testing.T) {
 
 func TestCloseSealsOnlyAFileWithRecords(t *testing.T) {
 	dir := t.TempDir()
-	want := replication.Stored{Head: replication.Head{Lineage: 1}}
+	want := replication.Stored{Lineage: 1}
 	j := mustOpen(t, dir, replication.Stored{})
 	testenv.Must(t, j.Write([]replication.Write{{Head: want.Head}}))
 	testenv.Must(t, j.Close())

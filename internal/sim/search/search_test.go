@@ -195,7 +195,7 @@ func TestYardstickListsTheTenWorstSteadyLoadsWithoutFailing(t *testing.T) {
 }
 
 func TestPromiseAloneNeedsTheRevisionOnlyAfterAFailure(t *testing.T) {
-	s := search{options: options{root: "../../..", promise: true}}
+	s := search{root: "../../..", promise: true}
 	if err := s.plan(); err != nil {
 		t.Fatal(err)
 	}

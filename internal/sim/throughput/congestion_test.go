@@ -36,7 +36,7 @@ func TestFloodsFillTheLinkAndNotItsQueues(t *testing.T) {
 	testenv.NotShort(t)
 	fast := func(hosts int, link float64, port int) Run {
 		return Run{
-			Hosts: hosts, Senders: hosts - 1, Size: 1350, Link: link, Port: port << 10, Conditions: Conditions{Quiet: true},
+			Hosts: hosts, Senders: hosts - 1, Size: 1350, Link: link, Port: port << 10, Quiet: true,
 			Lone: link <= 1e9, Acquainted: true, Warmup: 100 * ms, Measure: 60 * ms,
 		}
 	}
@@ -147,7 +147,7 @@ func TestReorderingOnALongPathCausesFewRepairs(t *testing.T) {
 func TestBusyCPUsAndRandomLossAreNotCongestion(t *testing.T) {
 	testenv.NotShort(t)
 	lab := func(loss float64) Run {
-		r := Run{Hosts: 3, Size: 1350, Shared: 2, Slowdown: 5, Conditions: Conditions{Loss: loss}, Warmup: 300 * ms, Measure: 300 * ms}
+		r := Run{Hosts: 3, Size: 1350, Shared: 2, Slowdown: 5, Loss: loss, Warmup: 300 * ms, Measure: 300 * ms}
 		if loss > 0.01 {
 			r.Measure *= 3 // rare long repairs scatter shorter runs by a tenth
 		}

@@ -36,7 +36,7 @@ type world struct {
 
 func newWorld(r Run, c *Costs, stopwatch func() int64, tick int64) *world {
 	w := &world{
-		Run: r, costs: c, card: netmodel.Line{Rate: r.Link}, Agenda: agenda.Agenda{Now: 1000 * ms},
+		Run: r, costs: c, card: netmodel.Line{Rate: r.Link}, Now: 1000 * ms,
 		rng: rand.New(rand.NewPCG(r.Seed, 17)), stopwatch: stopwatch, tick: tick,
 	}
 	w.wires = batch.NewArena(w.memory(wireBytes))

@@ -275,8 +275,8 @@ func (r rounds) spread() string {
 	if from == to {
 		return from
 	}
-	if strings.HasSuffix(from, million) {
-		from, to = strings.TrimSuffix(from, million), strings.TrimSuffix(to, million)
+	if before, ok := strings.CutSuffix(from, million); ok {
+		from, to = before, strings.TrimSuffix(to, million)
 	}
 	return fmt.Sprintf("%s (%s–%s)", r.median(), from, to)
 }

@@ -31,7 +31,7 @@ func parse(line string) answer {
 	_, rows, _ := strings.Cut(line, "[")
 	rows, device, _ := strings.Cut(rows, "]")
 	fmt.Sscanf(device, " device %d", &a.deviceVotes)
-	for _, row := range strings.Fields(rows) {
+	for row := range strings.FieldsSeq(rows) {
 		a.members, a.votes = a.members+row[:1], a.votes+int(row[2]-'0')
 	}
 	return a
@@ -118,7 +118,7 @@ func (m mismatch) lowersVotes() bool {
 		if !strings.HasPrefix(s.text, "file ") && !strings.HasPrefix(s.text, "reload ") {
 			continue
 		}
-		for _, word := range strings.Fields(s.text) {
+		for word := range strings.FieldsSeq(s.text) {
 			if host, votes, ok := strings.Cut(word, ":"); ok {
 				if votes < most[host] {
 					return true

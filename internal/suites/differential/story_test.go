@@ -159,8 +159,8 @@ func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choic
 // draw returns a file, the start of most hosts, and ten more steps.
 func draw(seed uint64) story {
 	a := author{Rand: rand.New(rand.NewPCG(seed, 0)), votes: map[int]int{},
-		settings: map[string]string{}, devices: map[int]bool{}}
-	a.name = fmt.Sprint("seed ", seed)
+		settings: map[string]string{}, devices: map[int]bool{},
+		name: fmt.Sprint("seed ", seed)}
 	a.drawFile()
 	hosts := a.Perm(len(a.votes))
 	for _, h := range hosts[pick(a.Rand, 0, 0, 1):] {

@@ -122,9 +122,9 @@ func (w *world) openChain(plan chainPlan) *chain {
 	r, hosts := w.rand, slices.Clone(w.hosts)
 	r.Shuffle(len(hosts), func(i, k int) { hosts[i], hosts[k] = hosts[k], hosts[i] }) // Any of them may be the sequencer.
 	c := &chain{
-		pipeline: pipeline{w: w, stages: plan.servers, requesters: hosts[:1], bytes: math.MaxInt},
-		plan:     plan,
-		faults:   evstest.Faults{Loss: pick(r, 0., 0, 1), Delay: pick(r, 0, ms/2)},
+		w: w, stages: plan.servers, requesters: hosts[:1], bytes: math.MaxInt,
+		plan:   plan,
+		faults: evstest.Faults{Loss: pick(r, 0., 0, 1), Delay: pick(r, 0, ms/2)},
 	}
 	if plan.lends {
 		c.faults.Loss = 0 // Congestion control would make a loan wait for the network for longer than it may for a reader.

@@ -66,7 +66,7 @@ func (w *world) openFlood(requesters, stages int) *flood {
 	r, hosts := w.rand, slices.Clone(w.hosts)
 	r.Shuffle(len(hosts), func(i, k int) { hosts[i], hosts[k] = hosts[k], hosts[i] }) // Any of them may be the sequencer.
 	f := &flood{
-		pipeline:  pipeline{w: w, stages: stages, requesters: hosts[:requesters], bytes: math.MaxInt},
+		w: w, stages: stages, requesters: hosts[:requesters], bytes: math.MaxInt,
 		unrelated: w.openSender(hosts[len(hosts)-1]),
 		faults:    evstest.Faults{Loss: pick(r, 0., 0, 1), Delay: pick(r, 0, ms/2)},
 		pauses:    oneIn(r, 3),

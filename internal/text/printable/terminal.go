@@ -54,7 +54,7 @@ func Fold(w io.Writer, text, indent string) string {
 		return text
 	}
 	var lines []string
-	for _, line := range strings.Split(text, "\n") {
+	for line := range strings.SplitSeq(text, "\n") {
 		if line == "" {
 			lines = append(lines, "")
 		}
