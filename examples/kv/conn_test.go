@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"io"
 	"net"
 	"net/netip"
@@ -36,7 +37,7 @@ func openWith(t *testing.T, memory int64, voters ...evs.ProcessorID) (s *server,
 	if err != nil {
 		t.Fatal(err)
 	}
-	s = &server{store: &store{}, timeout: time.Hour, memory: memory, maxMessage: h.MaxMessageBytes()}
+	s = &server{stopping: context.Background(), store: &store{}, timeout: time.Hour, memory: memory, maxMessage: h.MaxMessageBytes()}
 	if s.replica, err = replica.Open(t.Context(), h, s.store, replica.Options{Name: "kv", InMemory: true, Voters: voters}); err != nil {
 		t.Fatal(err)
 	}
@@ -231,7 +232,7 @@ func TestNoFreeDescriptor(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	go (&server{}).serve(&fullListener{Listener: l})
+	go (&server{stopping: context.Background()}).serve(&fullListener{Listener: l})
 	if got := replies(t, l.Addr().String(), "PING\r\nQUIT\r\n"); got != "+PONG\r\n+OK\r\n" {
 		t.Errorf("%q", got)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -131,6 +132,31 @@ func TestStopFinishesTheCommandsThatHaveBegun(t *testing.T) {
 	if got, want := dial(t, start(t, args...).address).do(t, "INCRBY", "n", "0"), fmt.Sprintf(":%d\r\n", answered.Load()); got != want {
 		t.Errorf("the count is %q, want %q", got, want)
 	}
+}
+
+func TestStopClosesAnIdleConnectionWhileAnotherWorks(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	bind := testenv.FreePorts(t, "127.0.0.1", 1)[0].String()
+	p := start(t, "-id", "1", "-voters", "1", "-bind", bind, "-peers", bind, "-in-memory")
+	idle, working := dial(t, p.address), dial(t, p.address)
+	idle.do(t, "ECHO", "a")
+	replies := bufio.NewReader(working.Conn)
+	fmt.Fprint(working.Conn, "SELECT 0\r\nSELECT ")
+	_, err := replies.ReadString('\n')
+	testenv.Must(t, err)
+	var finished sync.WaitGroup
+	finished.Go(func() {
+		if _, err := idle.Conn.Read(make([]byte, 1)); err != io.EOF {
+			t.Errorf("the idle connection ends with %v", err)
+		}
+		fmt.Fprint(working.Conn, "0\r\n")
+		if reply, err := replies.ReadString('\n'); reply != "+OK\r\n" {
+			t.Errorf("the command that has begun gets %q, %v", reply, err)
+		}
+	})
+	p.Stop(t, syscall.SIGTERM)
+	finished.Wait()
 }
 
 // Earlier versions of the rules can apply half of a transaction.
