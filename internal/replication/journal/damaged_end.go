@@ -1,9 +1,9 @@
 package journal
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"strings"
@@ -20,12 +20,14 @@ import (
 // The receipt is not synced, and the next record overwrites it. If it is there, the record's sync has ended. If it is
 // not, nothing follows: a power failure can lose it, and so can the damage.
 
-// receipt returns the receipt for the record at an offset. It equals the end mark that this record has overwritten.
-func receipt(salt uint64, offset int64) []byte { return appendEndMark(nil, salt, offset) }
+// receiptSalt returns the salt of receipts. Like the other marks, a receipt is its own offset XORed with a salt, so it can
+// be found although the damage has taken the frames of several records.
+func receiptSalt(salt uint64) uint64 { return salt ^ 0x5555555555555555 }
 
 // writeReceipt is called when the record at j.offset is synced. An error only costs the receipt, and is ignored.
 func (j *Journal) writeReceipt(length int64) {
-	j.current.WriteAt(receipt(j.salt, j.offset), j.offset+length+markBytes)
+	at := j.offset + length + markBytes
+	j.current.WriteAt(binary.LittleEndian.AppendUint64(nil, receiptSalt(j.salt)^uint64(at)), at)
 }
 
 // isDamaged reports whether a torn end has something that no power failure leaves. A power failure leaves each byte as it
@@ -36,14 +38,15 @@ func (r *reader) isDamaged() (bool, error) {
 	if err != nil && err != io.EOF {
 		return false, err
 	}
-	first, later := rest[:min(n, markBytes)], rest[min(n, markBytes):n]
+	first := rest[:min(n, markBytes)]
+	payload := rest[min(n, frameBytes):n] // The frame may still have the receipt of the last valid record.
 	endMark := appendEndMark(nil, r.salt, r.offset)
 	for i, b := range first {
 		if b != endMark[i] && b != ^endMark[i] {
 			return true, nil
 		}
 	}
-	return bytes.Contains(later, receipt(r.salt, r.offset)), nil
+	return hasMark(payload, receiptSalt(r.salt), r.offset+frameBytes), nil
 }
 
 // checkEnd returns an error if the directory is that of a sole voter, and has lost a record that may have been confirmed.

@@ -152,10 +152,15 @@ func newSoleVoter(t *testing.T, bytes int) (b *doubtBench, start int64) {
 	w.First = 1
 	testenv.Must(t, b.j.Write([]replication.Write{w}))
 	start = b.j.offset
-	w.First, w.Alone = 2, true
-	w.Entries = []replication.Entry{{Epoch: 1, Kind: replication.Commands, Body: slices.Repeat([]byte{'x'}, bytes)}}
-	testenv.Must(t, b.j.Write([]replication.Write{w}))
+	testenv.Must(t, b.writeAlone(bytes))
 	return b, start
+}
+
+func (b *doubtBench) writeAlone(bytes int) error {
+	return b.j.Write([]replication.Write{{
+		Head: b.j.state.Head, First: b.j.state.last + 1, Alone: true,
+		Entries: []replication.Entry{{Epoch: 1, Kind: replication.Commands, Body: slices.Repeat([]byte{'x'}, bytes)}},
+	}})
 }
 
 func (b *doubtBench) openAsSoleVoter(d *crashDisk) error {
@@ -175,6 +180,50 @@ func TestSoleVoterRefusesEachFlippedBitOfItsLastRecord(t *testing.T) {
 	}
 	if b.openAsSoleVoter(b.changed(func(log []byte) []byte { clear(log[start:]); return log })) == nil {
 		t.Error("zeros in place of the record and its receipt are accepted")
+	}
+}
+
+func TestSoleVoterRefusesDamageThatSpansItsLastRecords(t *testing.T) {
+	b, start := newSoleVoter(t, 1000)
+	last := b.j.offset
+	testenv.Must(t, b.writeAlone(1000))
+	sector := last / 512 * 512
+	if sector < start+frameBytes {
+		t.Fatal("the sector must leave the beginning of the first record")
+	}
+	if b.openAsSoleVoter(b.changed(func(log []byte) []byte { clear(log[sector:][:512]); return log })) == nil {
+		t.Error("the loss of two records is accepted, although the receipt of the second is there")
+	}
+}
+
+// A file system may write zeros behind the new end of a file before the new length reaches the disk.
+func TestSoleVoterGoesOnAfterAPowerCutInATruncation(t *testing.T) {
+	start := func(b *doubtBench) { b.openAsSoleVoter(b.disk) }
+	for name, c := range map[string]struct {
+		isTorn bool
+		act    func(*doubtBench)
+	}{
+		"stop":                      {act: func(b *doubtBench) { b.j.Close() }},
+		"start":                     {act: start},
+		"start after a torn record": {act: start, isTorn: true},
+	} {
+		b, offset := newSoleVoter(t, 100)
+		f := b.disk.names["log-1"]
+		if c.isTorn {
+			clear(f.data[offset+frameBytes:])
+		}
+		before := slices.Clone(f.data)
+		b.disk.failure(1, errPower)
+		c.act(b)
+		if len(f.data) >= len(before) {
+			t.Fatalf("%s: the file was not truncated", name)
+		}
+		clear(before[len(f.data):])
+		d := b.disk.restart(func() bool { return false })
+		d.names["log-1"].data = before
+		if err := b.openAsSoleVoter(d); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 

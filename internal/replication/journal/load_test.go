@@ -55,7 +55,7 @@ func TestCloseSealsOnlyAFileWithRecords(t *testing.T) {
 	last := names[len(names)-1]
 	data, err := os.ReadFile(last)
 	testenv.Must(t, err)
-	for length := range data { // Although it has no seal, damage to the last file is noticed.
+	for length := range len(data) - markBytes { // Although it has no seal, damage to the last header is noticed.
 		testenv.Must(t, os.WriteFile(last, data[:length], 0o600))
 		expect(t, dir, "service", "log-3")
 	}
