@@ -1,6 +1,7 @@
 package aged
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -136,6 +137,7 @@ func (s *service) age(n int) {
 		testenv.Must(s.t, err)
 		b = slices.Grow(b, min(128*n, fileBytes+128))
 		salt := binary.LittleEndian.Uint64(b[saltAt:])
+		b = bytes.TrimSuffix(b, binary.LittleEndian.AppendUint64(nil, ^salt^uint64(len(b)-8))) // A record replaces the end mark.
 		epoch, last, _ := stored.End()
 		batch := replication.Batch(nil).Append(command)
 		for ; n > 0 && len(b) < fileBytes; n-- {
