@@ -3,10 +3,11 @@
 // A processor accepts the keys in its key file, and seals with the one that most hosts have. A key that has left the file
 // stays valid until no member seals with it. For example, the files of three hosts change from A to B, one after the other:
 //
-//	files      valid keys, with the one that seals first
-//	B  A  A    AB  A   A
-//	B  B  A    AB  AB  A
-//	B  B  B    BA  BA  BA, and a moment later B  B  B
+//	file of host     valid keys at host, with the one that seals first
+//	1   2   3        1    2    3
+//	B   A   A        AB   A    A
+//	B   B   A        AB   AB   A
+//	B   B   B        BA   BA   BA    and a moment later only B
 //
 // A host cannot tell an old key from the next one, so nothing is remembered of earlier keys. Therefore all hosts meet if
 // their files are equal, whatever happened before. The steps need no agreement, because Beacons tell each host's keys.
@@ -24,7 +25,8 @@ import (
 type Source uint8
 
 const (
-	// File is a key file. A minority keeps a key that has left it, because the absent hosts may have no other one.
+	// File is a key file. While the members are no majority of the hosts, they keep a key that has left it, because
+	// the absent hosts may have no other one.
 	File Source = iota
 	// Secret is a secret such as Corosync's authkey. Only the members count, because Corosync refuses an old key at once, and
 	// its operators rely on that to retire a host.
@@ -94,7 +96,7 @@ func (r *Ring) Add(keys []seal.Key) error {
 }
 
 // Command notes that an operator has told all members to seal with the key use, and to forget the key drop, which may be 0.
-// The source overrules both.
+// The key use must be wanted, and a key that the source has is not dropped.
 func (r *Ring) Command(use, drop seal.ID) {
 	if i := slices.Index(r.wantedIDs, drop); i >= 0 && !r.IsConfigured(drop) {
 		r.want(slices.Concat(r.wanted[:i], r.wanted[i+1:]))

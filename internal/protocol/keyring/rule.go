@@ -85,7 +85,8 @@ func (r *Ring) choose(c *census) {
 	valid := r.Valid()
 	support := func(id seal.ID) int {
 		if id == r.chosen && r.wants(id) {
-			return c.holders[id] + c.members // Only more outsiders than there are members undo a command.
+			// Each member counts twice, so a command holds unless the outsiders with the other key outnumber the members.
+			return c.holders[id] + c.members
 		}
 		return c.holders[id]
 	}
@@ -96,7 +97,7 @@ func (r *Ring) choose(c *census) {
 			cmp.Compare(oneIf(r.wants(a)), oneIf(r.wants(b))),
 			// So a key that was merely added is not used, wherever it stands in the file.
 			cmp.Compare(users(a), users(b)),
-			// A processor starts with its first key. So if two differ, the one that has not restarted uses the last.
+			// A restarted processor begins with the first key of its file. If its only peer uses the last, that is the cluster's choice.
 			cmp.Compare(slices.Index(r.wantedIDs, a), slices.Index(r.wantedIDs, b)),
 			// All members must prefer the same of two unwanted keys, to make room for a third.
 			cmp.Compare(a, b),
