@@ -50,8 +50,9 @@ func keysListVerb() *cobra.Command {
 		Use:   "list",
 		Short: "List the keys of each daemon of the cluster",
 		Long: `List the IDs of the keys of each processor in the configuration. A processor
-encrypts with its first key, and accepts all of them. A last line warns if this
-daemon accepts two keys, or if its key file cannot be used or lacks the key in use.`,
+encrypts with its first key, and accepts all of them. A last line warns if any
+of them has two keys, or if this daemon's key file cannot be used or lacks the key
+in use.`,
 		Example: `  stampede keys list
   stampede keys list --json | jq -e 'has("problem") | not'`,
 		Args: arguments(0, 0),
