@@ -12,11 +12,13 @@ import (
 	"time"
 	"unsafe"
 
+	"golang.org/x/sys/unix"
+
 	"stampede/internal/testkit/testenv"
 )
 
 // A program stops the world again and again while another goroutine enters system calls that return only
-// after the stop. Without stopTimer, about one stop in a thousand lasts 60 s. The program is a
+// after the stop. Without stopTimer, some stop lasts 60 s. The program is a
 // process of its own, because any timer of another test would end such a stop.
 func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 	testenv.Real(t)
@@ -26,6 +28,7 @@ func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 		t.Parallel()
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v")
 		c.Env = append(os.Environ(), inChild+"=1", "GOMAXPROCS=4")
+		keepToOneCPU(t)
 		out, err := c.CombinedOutput()
 		t.Logf("%s", out)
 		must(t, err)
@@ -69,4 +72,18 @@ func TestBlockingCallsDoNotProlongAStop(t *testing.T) {
 	if longest > 50*time.Second {
 		t.Error("a stop has waited for a system call")
 	}
+}
+
+// keepToOneCPU confines this goroutine, and the processes that it starts, to one CPU. There, each thread that wakes up
+// interrupts the other at a random instruction. With a CPU each, a stop almost never begins at the critical one.
+func keepToOneCPU(t *testing.T) {
+	runtime.LockOSThread() // The thread ends with the test.
+	var allowed, one unix.CPUSet
+	must(t, unix.SchedGetaffinity(0, &allowed))
+	for cpu := 0; one.Count() == 0; cpu++ {
+		if allowed.IsSet(cpu) {
+			one.Set(cpu)
+		}
+	}
+	must(t, unix.SchedSetaffinity(0, &one))
 }
