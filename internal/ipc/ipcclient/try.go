@@ -70,11 +70,12 @@ func (o *outgoing) fits(size int) bool {
 }
 
 // hold notes that a record of size bytes is refused because it does not fit. If its turn has come, it keeps that, and the
-// other sends that must not block leave room for it. The lock is held.
+// other sends that must not block leave room for it. The longest such record gets the hold, or a flood of shorter ones, which
+// renews its own at each retry, would keep it out. The lock is held.
 func (o *outgoing) hold(size int) {
 	kind := kindOf(size, false)
 	o.turns.refused |= kind
-	if o.turns.overtaken&kind != 0 {
+	if o.turns.overtaken&kind != 0 && size > o.held && size+ipc.TrailerBytes <= o.capacity() {
 		o.held = size
 		o.restartLapse()
 	}

@@ -256,3 +256,26 @@ func TestShortTriesLeaveRoomForALongOne(t *testing.T) {
 		}
 	})
 }
+
+// The medium messages are refused, too, and renew their hold at each retry.
+func TestRefusedTriesLeaveRoomForALongerOne(t *testing.T) {
+	const medium, long = testRingBytes / 5, testRingBytes / 2
+	synctest.Test(t, func(t *testing.T) {
+		r := newRingRig(t)
+		flood := func() {
+			for r.try(medium) == nil {
+			}
+		}
+		flood()
+		r.turns.overtaken |= kindOf(medium, false)
+		flood()
+		for tries := 0; r.try(long) != nil; tries++ {
+			if tries == 10 {
+				t.Fatal("the long message starves")
+			}
+			r.daemon.Take(testRingBytes / 4)
+			r.daemon.Grant(testRingBytes)
+			flood()
+		}
+	})
+}
