@@ -39,7 +39,7 @@ func TestHostThatLosesDatagramsIsNamed(t *testing.T) {
 func TestLossThatTheRunHasCausedIsNoFaultOfAHost(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Result)
-		missed uint64 // of 1000
+		missed uint64 // number missed out of 1000
 		named  bool
 	}{
 		"at a rate":         {func(*Result) {}, 20, true},

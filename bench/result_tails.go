@@ -14,7 +14,7 @@ import (
 // SizeResult is the part of one size of a mix.
 type SizeResult struct {
 	Size      int      `json:"size"`
-	LatencyUS *Latency `json:"latency_us"` // of its deliveries at all hosts; null if none was timed
+	LatencyUS *Latency `json:"latency_us"` // latency of its deliveries at all hosts; null if none was timed
 }
 
 // distribution is quantiles with the histogram.
@@ -61,7 +61,7 @@ func pool(rounds []*Result, of func(*Result) *Latency) *hdrhistogram.Histogram {
 type tail struct {
 	host     int    // 0 for a size
 	size     int    // 0 for a host
-	name     string // of the host or the size
+	name     string // name of the host or the size
 	ns       *hdrhistogram.Histogram
 	messages int64 // number of different messages among the deliveries
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // saltsQuery asks for the salts of the last configurations. With them and the cluster key, recorded datagrams can be
-// opened. It is for operators, but it is no command, because it changes nothing and stampede dump repeats it.
+// opened. Only operators may ask. It is a query and not a command, because it changes nothing and stampede dump repeats it.
 const saltsQuery = "salts"
 
 // configurationSalts is an entry in the answer to saltsQuery.

@@ -58,7 +58,7 @@ type Queue struct {
 type Config struct {
 	Packer          batch.PackerConfig
 	Memory          []byte // for the datagrams
-	Bytes           int    // of messages at which the queue is full
+	Bytes           int    // bytes of messages at which the queue is full
 	MaxMessageBytes int
 	Compresses      bool // whether Packer compresses
 }

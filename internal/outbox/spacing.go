@@ -12,7 +12,7 @@ const (
 
 // spacing finds out whether messages come singly. Queue.mu guards it.
 type spacing struct {
-	number uint64 // of the last message that found the send queue empty
+	number uint64 // number of the last message that found the send queue empty
 	at     int64  // time (ns) at which it was queued, or at which its sender's pass ended
 	streak int
 }
