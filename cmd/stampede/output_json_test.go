@@ -83,7 +83,8 @@ var jsonObjects = []jsonObject{
 	{"Finding", doctor.Finding{}},
 }
 
-// docs/cli.md lists the fields of each JSON object, with their comments.
+// docs/cli.md lists the fields of each JSON object, with their comments. For the types of package replica it refers to
+// go doc instead, because whoever runs a replica has built it from Go source.
 func TestJSONInTheManual(t *testing.T) {
 	var tables strings.Builder
 	describedIn := map[string]reflect.Type{} // the first object that has a row
@@ -92,7 +93,9 @@ func TestJSONInTheManual(t *testing.T) {
 		var plain []string                // fields whose name says enough
 		repeated := map[string][]string{} // fields that an earlier section describes, by the link to that section
 		rows := ""
-		fields := jsonFields(t, reflect.TypeOf(o.value))
+		typ := reflect.TypeOf(o.value)
+		inGoDoc := typ.PkgPath() == reflect.TypeFor[replica.Status]().PkgPath()
+		fields := jsonFields(t, typ)
 		for _, f := range fields {
 			kind := jsonType(t, f.Type)
 			if f.optional {
@@ -101,7 +104,7 @@ func TestJSONInTheManual(t *testing.T) {
 			name := fmt.Sprintf("`%s` (%s)", f.name, kind)
 			row := fmt.Sprintf("- %s: %s\n", name, f.meaning(fields))
 			switch first := describedIn[row]; {
-			case f.comment == "":
+			case f.comment == "" || inGoDoc:
 				plain = append(plain, name)
 			case first != nil:
 				link := jsonType(t, first)
@@ -109,7 +112,7 @@ func TestJSONInTheManual(t *testing.T) {
 			default:
 				rows += row
 				if !strings.HasPrefix(o.title, "`") { // the titles of verbs are no unique anchors
-					describedIn[row] = reflect.TypeOf(o.value)
+					describedIn[row] = typ
 				}
 			}
 		}
@@ -118,6 +121,9 @@ func TestJSONInTheManual(t *testing.T) {
 		}
 		if len(plain) > 0 {
 			rows = "- " + strings.Join(plain, ", ") + "\n" + rows
+		}
+		if inGoDoc {
+			fmt.Fprintf(&tables, "\n`go doc ./evs/replica %s` explains the fields.\n", typ.Name())
 		}
 		tables.WriteString("\n" + rows)
 	}
