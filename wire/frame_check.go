@@ -7,10 +7,11 @@ package wire
 const (
 	// A Message frame is well-formed if its first word, masked with
 	// messageMask, is messageBits: the type is right and no other flag is set.
-	messageMask   = 0xff | (0xff&^(FlagGuarantee|FlagInline))<<8
-	messageBits   = uint64(FrameMessage)
-	messageInline = FlagInline << 8
-	messageSet    = 0xffff << 32
+	messageMask    = 0xff | (0xff&^(FlagGuarantee|FlagInline))<<8
+	messageBits    = uint64(FrameMessage)
+	messageInline  = FlagInline << 8
+	messageSet     = 0xffff << 32
+	messageHighSet = 0xffe0 << 32 // bits of an id that does not fit into a SetMask
 )
 
 // The rank of a frame determines its place in the datagram: ranks must not
@@ -48,7 +49,7 @@ func (h *Header) checkFrames(b []byte) Verdict {
 // and sets the same summary in h as Validator.Check. h.First must be set.
 func (h *Header) Summarize(frames []byte) Verdict {
 	h.Messages, h.Guarantees, h.FrameTypes = 0, 0, 0
-	h.Set, h.OneSet, h.Unfinished = 0, false, false
+	h.Set, h.OneSet, h.SetMask, h.Unfinished = 0, false, 0, false
 	return h.checkFrames(frames)
 }
 
@@ -92,6 +93,7 @@ func (c *frameCheck) messages(b []byte) (n int, _ Verdict) {
 		c.first = first
 	}
 	var guarantees uint8
+	var sets SetMask
 	var count, differ uint64
 	for len(b)-n >= MessageOverhead {
 		word := le.Uint64(b[n:])
@@ -104,6 +106,7 @@ func (c *frameCheck) messages(b []byte) (n int, _ Verdict) {
 			break
 		}
 		guarantees |= 1 << (word >> 8 & FlagGuarantee)
+		sets |= 1 << (word >> 32 % 32)
 		differ |= word ^ c.first
 		count++
 		n += size
@@ -124,6 +127,7 @@ func (c *frameCheck) messages(b []byte) (n int, _ Verdict) {
 		return 0, BadMessage
 	}
 	c.mixed |= differ
+	c.h.SetMask |= sets
 	c.h.Guarantees |= guarantees
 	c.h.FrameTypes |= 1 << FrameMessage
 	return n, c.countMessages(count)
@@ -168,6 +172,9 @@ func (c *frameCheck) finish() Verdict {
 	h.OneSet = c.first&messageInline == 0 && c.mixed&(messageInline|messageSet) == 0
 	if h.OneSet {
 		h.Set = uint16(c.first >> 32)
+	}
+	if (c.first|c.mixed)&(messageInline|messageHighSet) != 0 {
+		h.SetMask = 0
 	}
 	return OK
 }

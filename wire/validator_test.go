@@ -18,29 +18,33 @@ func TestSummary(t *testing.T) {
 		{"nothing", 0, nil, Header{}},
 		{"padding", 0, [][]byte{make([]byte, 11)}, Header{FrameTypes: 1}},
 		{"one message", 7, [][]byte{message(Agreed, 3, "a")},
-			Header{Messages: 1, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage, Set: 3, OneSet: true}},
+			Header{Messages: 1, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage, Set: 3, OneSet: true, SetMask: 1 << 3}},
 		{"an empty one", 7, [][]byte{message(Unordered, 0, "")},
-			Header{Messages: 1, Guarantees: 1 << Unordered, FrameTypes: 1 << FrameMessage, OneSet: true}},
+			Header{Messages: 1, Guarantees: 1 << Unordered, FrameTypes: 1 << FrameMessage, OneSet: true, SetMask: 1}},
 		{"messages of one set", 7, [][]byte{message(Agreed, 3, "a"), message(Safe, 3, "bb"), make([]byte, 3)},
-			Header{Messages: 2, Guarantees: 1<<Agreed | 1<<Safe, FrameTypes: 1<<FrameMessage | 1, Set: 3, OneSet: true}},
+			Header{Messages: 2, Guarantees: 1<<Agreed | 1<<Safe, FrameTypes: 1<<FrameMessage | 1, Set: 3, OneSet: true, SetMask: 1 << 3}},
 		{"messages of two sets", 7, [][]byte{message(Agreed, 3, "a"), message(Agreed, 4, "b")},
+			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage, SetMask: 1<<3 | 1<<4}},
+		{"the last set of a mask", 7, [][]byte{message(Agreed, 0, "a"), message(Agreed, 31, "b")},
+			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage, SetMask: 1 | 1<<31}},
+		{"a set beyond a mask", 7, [][]byte{message(Agreed, 0, "a"), message(Agreed, 32, "b")},
 			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage}},
 		{"inline messages", 7, [][]byte{inline(Agreed, 1, "a"), inline(Agreed, 1, "b")},
 			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage}},
 		{"an inline one last", 7, [][]byte{message(Agreed, 1, "a"), inline(Agreed, 1, "b")},
 			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1 << FrameMessage}},
 		{"two sets in two runs", 7, [][]byte{message(Agreed, 3, "a"), AppendGroupSet(nil, 4, 1, 0, groups(1)), message(Agreed, 4, "b")},
-			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1<<FrameMessage | 1<<FrameGroupSet}},
+			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1<<FrameMessage | 1<<FrameGroupSet, SetMask: 1<<3 | 1<<4}},
 		{"one set in two runs", 7, [][]byte{message(Agreed, 3, "a"), AppendGroupSet(nil, 4, 1, 0, groups(1)), message(Agreed, 3, "b")},
-			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1<<FrameMessage | 1<<FrameGroupSet, Set: 3, OneSet: true}},
+			Header{Messages: 2, Guarantees: 1 << Agreed, FrameTypes: 1<<FrameMessage | 1<<FrameGroupSet, Set: 3, OneSet: true, SetMask: 1 << 3}},
 		{"a message and a first fragment", 6, [][]byte{message(FIFO, 3, "a"), fragment(part, "1234")},
-			Header{Messages: 1, Guarantees: 1 << FIFO, FrameTypes: 1<<FrameMessage | 1<<FrameFragment, Set: 3, OneSet: true, Unfinished: true}},
+			Header{Messages: 1, Guarantees: 1 << FIFO, FrameTypes: 1<<FrameMessage | 1<<FrameFragment, Set: 3, OneSet: true, SetMask: 1 << 3, Unfinished: true}},
 		{"a last fragment and a message", 8, [][]byte{fragment(last, "12"), message(Agreed, 3, "a")},
-			Header{Messages: 1, Guarantees: 1<<FIFO | 1<<Agreed, FrameTypes: 1<<FrameMessage | 1<<FrameFragment, Set: 3, OneSet: true}},
+			Header{Messages: 1, Guarantees: 1<<FIFO | 1<<Agreed, FrameTypes: 1<<FrameMessage | 1<<FrameFragment, Set: 3, OneSet: true, SetMask: 1 << 3}},
 		{"all there is", 8, [][]byte{AppendAccept(nil, 2, 9, 100, 4), AppendStamp(nil, 2, 3, 4), AppendStamp(nil, 3, 1, 1),
 			skip, AppendGroupSet(nil, 3, 2, 0, groups(2)), fragment(last, "12"), message(Agreed, 3, "a"),
 			AppendHandoff(nil, 3, 100, []Share{{1, 2}, {3, 4}}), make([]byte, 5)},
-			Header{Messages: 1, Guarantees: 1<<FIFO | 1<<Agreed, FrameTypes: 0x7f, Set: 3, OneSet: true}},
+			Header{Messages: 1, Guarantees: 1<<FIFO | 1<<Agreed, FrameTypes: 0x7f, Set: 3, OneSet: true, SetMask: 1 << 3}},
 	} {
 		b := stream(c.first, c.frames...)
 		before := bytes.Clone(b)
@@ -58,7 +62,7 @@ func TestSummary(t *testing.T) {
 		if !bytes.Equal(b, before) {
 			t.Errorf("%s: the datagram was written to", c.name)
 		}
-		own := Header{Kind: KindStream, Length: got.Length, Sender: 1, Config: 5, Seq: 3, First: c.first, Messages: 99, OneSet: true, Set: 8}
+		own := Header{Kind: KindStream, Length: got.Length, Sender: 1, Config: 5, Seq: 3, First: c.first, Messages: 99, OneSet: true, Set: 8, SetMask: 4}
 		if v := own.Summarize(b[HeaderBytes:]); v != OK || own != want {
 			t.Errorf("%s: summarized %v\n got %+v\nwant %+v", c.name, v, own, want)
 		}
