@@ -200,7 +200,7 @@ func (r *FrameReader) NextMessage(m *Message) bool {
 			r.number++
 			return true
 		}
-		if b[0] == byte(FramePadding) {
+		if FrameType(word) == FramePadding { // With b[0], the compiler would load word byte by byte.
 			r.skipPadding()
 			return false
 		}
