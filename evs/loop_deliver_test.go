@@ -3,7 +3,9 @@ package evs
 import (
 	"testing"
 
+	"stampede/batch"
 	"stampede/order"
+	"stampede/wire"
 )
 
 func TestOnlyDeliveriesForOneSetOfGroupsShareASearch(t *testing.T) {
@@ -12,6 +14,9 @@ func TestOnlyDeliveriesForOneSetOfGroupsShareASearch(t *testing.T) {
 	otherSet := order.Delivery{Sets: sets, OneSet: true, Set: 1}
 	otherSender := order.Delivery{Sets: []*order.Set{{}}, OneSet: true}
 	mixed := order.Delivery{Sets: sets}
+	straddler := order.Delivery{Sets: sets, OneSet: true, Message: make([]byte, 200)}
+	long := order.Delivery{Sets: sets, OneSet: true, Message: make([]byte, batch.DefaultMinLendBytes)}
+	coded := order.Delivery{Sets: sets, OneSet: true, Parts: &order.Parts{Coded: order.Coded{Codec: wire.CodecS2}}}
 	for i, c := range []struct {
 		list        []order.Delivery
 		limit, want int
@@ -23,6 +28,9 @@ func TestOnlyDeliveriesForOneSetOfGroupsShareASearch(t *testing.T) {
 		{[]order.Delivery{a, otherSender}, 9, 1},
 		{[]order.Delivery{a, mixed}, 9, 1},
 		{[]order.Delivery{mixed, a}, 9, 1},
+		{[]order.Delivery{straddler, a, straddler, a}, 9, 4},
+		{[]order.Delivery{a, long}, 9, 1},
+		{[]order.Delivery{a, coded}, 9, 1},
 	} {
 		if got := countAlike(c.list, c.limit); got != c.want {
 			t.Errorf("case %d: %d deliveries, want %d", i, got, c.want)

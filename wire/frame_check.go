@@ -48,14 +48,14 @@ func (h *Header) checkFrames(b []byte) Verdict {
 // Summarize validates the frames of a datagram that this processor has packed,
 // and sets the same summary in h as Validator.Check. h.First must be set.
 func (h *Header) Summarize(frames []byte) Verdict {
-	h.Messages, h.Guarantees, h.FrameTypes = 0, 0, 0
+	h.Messages, h.RunEnd, h.Guarantees, h.FrameTypes = 0, 0, 0, 0
 	h.Set, h.OneSet, h.SetMask, h.Unfinished = 0, false, 0, false
 	return h.checkFrames(frames)
 }
 
 // frames validates b frame by frame.
 func (c *frameCheck) frames(b []byte) Verdict {
-	for len(b) > 0 {
+	for size := len(b); len(b) > 0; {
 		var n int
 		var v Verdict
 		switch {
@@ -66,7 +66,12 @@ func (c *frameCheck) frames(b []byte) Verdict {
 			n = len(b)
 			c.h.FrameTypes |= 1 << FramePadding
 		case len(b) >= MessageOverhead && le.Uint64(b)&messageMask == messageBits:
+			isFirstRun := c.h.Messages == 0
 			n, v = c.messages(b)
+			c.h.RunEnd = 0
+			if isFirstRun {
+				c.h.RunEnd = uint16(size - len(b) + n)
+			}
 		default:
 			n, v = c.frame(b)
 		}

@@ -23,6 +23,14 @@ func FrameReaderAt(frames []byte, offset int, first uint64) FrameReader {
 	return FrameReader{b: frames, at: offset, number: first}
 }
 
+// Reset makes r what FrameReaderAt returns. That result would be built elsewhere and copied, and such a copy waits for all
+// earlier writes of the CPU, including those that miss its cache.
+func (r *FrameReader) Reset(frames []byte, offset int, first uint64) {
+	r.b = frames
+	r.at = offset
+	r.number = first
+}
+
 // Done reports whether the reader has reached the end of the datagram. If it is
 // false after Next has returned false, the datagram is invalid.
 func (r *FrameReader) Done() bool { return r.at >= len(r.b) }

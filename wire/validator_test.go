@@ -56,17 +56,34 @@ func TestSummary(t *testing.T) {
 		}
 		want := c.want
 		want.Kind, want.Length, want.Sender, want.Config, want.Seq, want.First = KindStream, uint16(len(b)), 1, 5, 3, c.first
+		want.RunEnd = runEndOf(b[HeaderBytes:])
 		if got != want {
 			t.Errorf("%s:\n got %+v\nwant %+v", c.name, got, want)
 		}
 		if !bytes.Equal(b, before) {
 			t.Errorf("%s: the datagram was written to", c.name)
 		}
-		own := Header{Kind: KindStream, Length: got.Length, Sender: 1, Config: 5, Seq: 3, First: c.first, Messages: 99, OneSet: true, Set: 8, SetMask: 4}
+		own := Header{Kind: KindStream, Length: got.Length, Sender: 1, Config: 5, Seq: 3, First: c.first, Messages: 99, RunEnd: 5, OneSet: true, Set: 8, SetMask: 4}
 		if v := own.Summarize(b[HeaderBytes:]); v != OK || own != want {
 			t.Errorf("%s: summarized %v\n got %+v\nwant %+v", c.name, v, own, want)
 		}
 	}
+}
+
+// runEndOf finds Header.RunEnd frame by frame.
+func runEndOf(frames []byte) uint16 {
+	end := 0
+	var f Frame
+	for it := NewFrameReader(frames, 1); it.Next(&f); {
+		if f.Type != FrameMessage {
+			continue
+		}
+		if end != 0 && end != f.End-MessageOverhead-len(f.Body) {
+			return 0
+		}
+		end = f.End
+	}
+	return uint16(end)
 }
 
 func TestInvalidFrames(t *testing.T) {
