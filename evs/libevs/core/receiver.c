@@ -17,37 +17,8 @@
 
 enum {
 	BLOCK_BYTES = 256 << 10, /* read at once: as much as the socket usually holds */
-	MAX_REUSED = 2 << 20,    /* a larger block is freed when it is empty */
 	MIN_SPACE = 16 << 10     /* less is not worth a system call */
 };
-
-/* Every record lies in one block. */
-struct block {
-	struct block *next;
-	unsigned refs;   /* atomic: one for the receiver's list, one for each event in use */
-	size_t start;    /* start of the first record that was not taken */
-	size_t complete; /* end of the last complete record */
-	size_t end, cap;
-	uint8_t data[] __attribute__((aligned(16)));
-};
-
-static struct block *block_new(size_t bytes)
-{
-	struct block *b = malloc(sizeof *b + bytes);
-	if (b == NULL)
-		return NULL;
-	b->next = NULL;
-	b->refs = 1;
-	b->start = b->complete = b->end = 0;
-	b->cap = bytes;
-	return b;
-}
-
-static void block_release(struct block *b)
-{
-	if (b != NULL && __atomic_sub_fetch(&b->refs, 1, __ATOMIC_ACQ_REL) == 0)
-		free(b);
-}
 
 static void group_list_release(struct group_list *l)
 {
@@ -69,6 +40,12 @@ void event_memory_release(const struct event_memory *m)
 	group_list_release(m->groups);
 }
 
+void event_memory_recycle(const struct event_memory *m)
+{
+	block_recycle(m->block);
+	group_list_release(m->groups);
+}
+
 void receiver_free(struct receiver *r)
 {
 	while (r->first != NULL) {
@@ -76,6 +53,7 @@ void receiver_free(struct receiver *r)
 		r->first = b->next;
 		block_release(b);
 	}
+	block_free_spares();
 	group_list_release(r->groups);
 }
 
@@ -241,7 +219,7 @@ static inline bool has_record(struct receiver *r)
 	struct block *b;
 	while ((b = r->first) != NULL && b->start == b->end && b->next != NULL) {
 		r->first = b->next;
-		block_release(b);
+		block_recycle(b);
 	}
 	return b != NULL && b->start < b->complete;
 }
@@ -286,7 +264,7 @@ static inline void finish_event(struct receiver *r, struct event *e)
 {
 	struct block *b = r->first;
 	if (e->memory.block != b || e->memory.groups != r->groups) {
-		event_memory_release(&e->memory);
+		event_memory_recycle(&e->memory);
 		e->memory = (struct event_memory){b, r->groups};
 		event_memory_keep(&e->memory);
 	}
@@ -347,7 +325,7 @@ static size_t readable_bytes(struct receiver *r, enum read_mode mode)
 /* read_more reads when no complete record is left. It returns CS_OK if it has read something. */
 __attribute__((noinline)) static cs_error_t read_more(struct receiver *r, enum read_mode mode, struct event *e)
 {
-	block_release(e->memory.block); /* a block that no event refers to can be reused for reading */
+	block_recycle(e->memory.block); /* a block that no event refers to can be reused for reading */
 	e->memory.block = NULL;
 	if (r->bad_length)
 		end_invalid(r);

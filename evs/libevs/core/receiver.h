@@ -2,9 +2,8 @@
 #ifndef CORE_RECEIVER_H
 #define CORE_RECEIVER_H
 
+#include "block.h"
 #include "connection.h"
-
-struct block; /* events as they were read */
 
 /* The groups of a message. Later messages may refer to them. */
 struct group_list {
@@ -80,5 +79,6 @@ void receiver_free(struct receiver *r);
 
 void event_memory_keep(const struct event_memory *m);
 void event_memory_release(const struct event_memory *m);
+void event_memory_recycle(const struct event_memory *m); /* the same before receiver_free; later events may reuse the memory */
 
 #endif
