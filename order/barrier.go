@@ -10,7 +10,8 @@ import "stampede/batch"
 //	2 → all  [FIFO reply]                      3 would deliver it before the join, and so drop it
 //
 // From when a processor sends a barrier until it has delivered it, it delivers all messages in the agreed order.
-// The other members know nothing of this.
+// The other members know nothing of this. The source marks a barrier as it hands it over, because the processor's own
+// UNORDERED messages are delivered in that very step.
 
 // barrierSource is a Source that can have barriers.
 type barrierSource interface {

@@ -5,6 +5,7 @@ import (
 )
 
 // stallTimer decides when the replica calls for a new exchange because there is no progress.
+// The wait doubles with each Call. Core.callDeadline extends it while the disks of other replicas may be the cause.
 type stallTimer struct {
 	env   *env
 	since int64 // time of the latest progress, start of a wait, or Call

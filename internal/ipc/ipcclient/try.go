@@ -19,6 +19,9 @@ import (
 //   - If a part is left all the same, the send waits briefly for the daemon to read, and otherwise withdraws the message.
 //   - If it has waited in vain behind other records, the room is reserved for it while it is retried. Reserving at once would
 //     stop a flood until each next try. Now that costs the flood little, because the daemon is known to have a backlog.
+//
+// A ring as long as the longest message would avoid the wait for the daemon. But a ring touches all its pages in turn,
+// and a connection may have only a socket.
 
 const (
 	// tryPatience is how long such a send waits, for each MiB of its message. A reservation or a hold lapses after the same

@@ -51,6 +51,7 @@ func (s *Sealer) configuration(tag uint64) *configuration {
 }
 
 // sender is a member of a configuration.
+// All links share its replay window, because an Ack that falls behind the window on a slow link is outdated anyway.
 type sender struct {
 	context  []byte // key derivation input that is specific to the sender and the configuration; see keyContext
 	keys     [MaxKeys]senderKeys

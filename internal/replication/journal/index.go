@@ -103,6 +103,7 @@ func (x *index) start(last uint64) uint64 {
 
 // summary encodes the spans of a file for the header of the next one. They take the form of entries, because release
 // 0.4.0 and older accept entries in a header, and ignore them.
+// The summary has no file of its own, because that file would have to be made crash-safe.
 func (x *index) summary(file uint64) (summary []replication.Entry) {
 	for _, s := range x.spans {
 		if s.file == file {

@@ -24,6 +24,8 @@
 // The last two count only on links of at least 100 Mbit/s, beyond the margin of the column (situation.Columns), and beyond
 // what accepted.go allows. The status is 2 after an error or an interruption, if nothing could be compared, or if the time
 // has run out before all situations that -count or -only asks for were compared.
+//
+// Situations with two faults are exempt from that list, because any change can move the sequencer to where the second fault is.
 package main
 
 import (
