@@ -3,6 +3,9 @@ package evs_test
 import (
 	"bytes"
 	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -88,6 +91,49 @@ func TestEventsThroughADaemonCanBreakInsideARun(t *testing.T) {
 		isNext := e.Number == messages[0].Number+uint64(i) && e.Sender == 1 && e.Incarnation == h.Self().Incarnation
 		if !isNext || !bytes.Equal(e.Payload, indexedPayload(i)) || e.Guarantee != runTurn.of(i) {
 			t.Fatalf("message %d is %+v", i, e)
+		}
+	}
+}
+
+// Clients with a ring get sparse runs. A client with a socket and an embedded handle get the same messages beside them.
+func TestInterleavedGroupsArriveExactlyThroughADaemon(t *testing.T) {
+	testenv.Real(t)
+	hasOwnNetwork(t)
+	p := open(t, configs(t, 1, unicast))[0]
+	random := rand.New(rand.NewPCG(1, 0))
+	messages := make([]topicMessage, 3000)
+	for i := range messages {
+		messages[i].to = []evs.Group{topic(random.IntN(4))}
+		messages[i].payload = bytes.Repeat([]byte{byte(i)}, random.IntN([]int{3, 40, 400}[i/100%3]))
+	}
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	var clients []*evs.Handle
+	for k, joined := range [][]evs.Group{{topic(0)}, {topic(1)}, {topic(2), topic(3)}, {topic(2)}, {topic(3)}} {
+		var h *evs.Handle
+		if k < 4 {
+			h = dialDaemon(t, p, evs.HandleOptions{SocketOnly: k == 3})
+		} else {
+			h = newHandle(t, p)
+		}
+		t.Cleanup(func() { h.Close() })
+		must(t, h.Join(testContext(t), joined...))
+		clients = append(clients, h)
+		var want []*topicMessage
+		for i := range messages {
+			if slices.Contains(joined, messages[i].to[0]) {
+				want = append(want, &messages[i])
+			}
+		}
+		readers.Go(func() { readExactly(t, h, k, want) })
+	}
+	for i := range messages {
+		must(t, clients[0].McastGroups(testContext(t), evs.Agreed, messages[i].to, messages[i].payload))
+	}
+	readers.Wait()
+	for i := range messages {
+		if n, first := messages[i].number.Load(), messages[0].number.Load(); n != first+uint64(i) {
+			t.Fatalf("message %d has the number %d, and the first one %d", i, n, first)
 		}
 	}
 }

@@ -7,11 +7,11 @@
 //		processor's loop ──> router ──> queue of client 7 ──> ringTransport   ──> program
 //		                            └─> queue of client 8 ──> socketTransport ──> program
 //
-//	 1. The loop gives each event to the router once, with the queues of all clients that get it. Adjacent messages of
-//	    one datagram to the same groups come as one run (router.go).
+//	 1. The loop gives each event to the router once, with the queues of all clients that get it. The messages of a
+//	    datagram come as one run if they all go to the same groups, and otherwise one by one (router.go).
 //	 2. The router encodes events for the same receivers as a section of a batch (router_section.go). A ring takes runs as
-//	    they are; for a socket, each message becomes a record. At the end of the pass, or earlier, the router passes the
-//	    batch to the queues.
+//	    they are, and short single messages are gathered into runs; for a socket, each message becomes a record. At the
+//	    end of the pass, or earlier, the router passes the batch to the queues.
 //	 3. An empty queue writes its sections straight to its transport, still on the loop (queue.go). The hello has chosen the
 //	    transport for good (transport.go). Neither kind blocks.
 //	 4. What the transport does not take, or the loop has no time to write, waits in the queue. It is stored once for
