@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"stampede/wire"
@@ -103,6 +104,32 @@ func TestSetsThatDifferInOneByteGetTheirOwnNames(t *testing.T) {
 				t.Errorf("%d groups: keys with %s are the same set", groups, name)
 			}
 		}
+	}
+}
+
+// There are more sets than places in groupSets.recent, and some begin with the same group.
+func TestRecentSetHasTheIDOfTheMap(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	s := groupSets{ids: map[string]uint16{}}
+	for k := range 300 {
+		s.add(numberedSet(k/2, 1+k%2))
+		s.announced[k] = k%10 != 0
+	}
+	hits := 0
+	for range 10000 {
+		keys := numberedSet(random.IntN(160), 1+random.IntN(2))
+		id, known := s.ids[string(keyOf(keys))]
+		if !s.isRecent(keys) {
+			s.find(keys)
+			continue
+		}
+		hits++
+		if !known || !s.announced[id] || s.last != id {
+			t.Fatalf("the recent id is %d; the map has %d (%v), announced: %v", s.last, id, known, s.announced[id])
+		}
+	}
+	if hits < 1000 || s.isRecent(nil) {
+		t.Errorf("%d sets were recent; the empty one: %v", hits, s.isRecent(nil))
 	}
 }
 
