@@ -1,6 +1,9 @@
 package evs
 
 import (
+	"bytes"
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"stampede/batch"
@@ -103,5 +106,39 @@ func TestEachQueueIsChargedTheWholeDatagramOnce(t *testing.T) {
 					datagrams, k+1, len(side.burst), it.ownBytes(), it.extents, it.size())
 			}
 		}
+	}
+}
+
+// The first extents belong to items that are copied already, and the last item is not due.
+func TestCopiesOfExtentsHaveTheSameBytes(t *testing.T) {
+	const copiedBefore, upTo = 3, 19
+	random := rand.New(rand.NewPCG(1, 0))
+	items, extents := make([]item, upTo+1), make([]extent, copiedBefore)
+	var want [][]byte
+	var due, dueBytes int
+	for i := range items {
+		it := &items[i]
+		it.lastIndex = deliveryIndex(1 + i)
+		it.extents = int32(i % 7)
+		for range it.extents {
+			want = append(want, bytes.Repeat([]byte{byte(1 + len(want))}, 1+random.IntN(2*itemCost)))
+			frames := slices.Clone(want[len(want)-1])
+			extents = append(extents, extent{data: &frames[0], length: int32(len(frames))})
+			if it.lastIndex <= upTo {
+				due++
+				dueBytes += len(frames)
+			}
+		}
+	}
+	originals := slices.Clone(extents[copiedBefore:])
+	var c copier
+	copyExtents(items, extents, upTo, &c)
+	for i, e := range extents[copiedBefore:] {
+		if isCopy := e.data != originals[i].data; isCopy != (i < due) || !bytes.Equal(e.frames(), want[i]) {
+			t.Errorf("extent %d, of which %d are due, is a copy: %v; it has %v", i, due, isCopy, e.frames())
+		}
+	}
+	if c.bytes != dueBytes {
+		t.Errorf("%d bytes are counted, want %d", c.bytes, dueBytes)
 	}
 }
