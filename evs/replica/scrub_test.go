@@ -146,23 +146,27 @@ func TestRepairEndsAlthoughTheLogIsCut(t *testing.T) {
 
 // Nothing is committed until the lagging voter has a snapshot, so the new snapshot cannot wait for a further entry.
 func TestDamagedSnapshotIsReplacedWhileTheMajorityNeedsIt(t *testing.T) {
-	smallLogs(t, 1<<30)
-	withFragileService(t, func(s *fragileService) {
-		s.stop(1)
-		s.count(2, 10)
-		testenv.Must(s.T, s.replicas[2].Snapshot(s.Context()))
-		name := filepath.Join(s.dirs[2], fmt.Sprint("snapshot-", s.replicas[2].Status().Snapshot))
-		s.count(2, 5)
-		s.stop(2, 3)
-		s.start(2)
-		b, err := os.ReadFile(name)
-		testenv.Must(s.T, err)
-		b[len(b)-1]++
-		testenv.Must(s.T, os.WriteFile(name, b, 0o600))
-		s.start(1)
-		s.count(1, 1)
-		s.kill(1, 2)
-		s.start(1, 2)
-		s.count(2, 1)
-	})
+	for _, laterCommands := range []int{5, 0} {
+		t.Run(fmt.Sprint(laterCommands, " later commands"), func(t *testing.T) {
+			smallLogs(t, 1<<30)
+			withFragileService(t, func(s *fragileService) {
+				s.stop(1)
+				s.count(2, 10)
+				testenv.Must(s.T, s.replicas[2].Snapshot(s.Context()))
+				name := filepath.Join(s.dirs[2], fmt.Sprint("snapshot-", s.replicas[2].Status().Snapshot))
+				s.count(2, laterCommands)
+				s.stop(2, 3)
+				s.start(2)
+				b, err := os.ReadFile(name)
+				testenv.Must(s.T, err)
+				b[len(b)-1]++
+				testenv.Must(s.T, os.WriteFile(name, b, 0o600))
+				s.start(1)
+				s.count(1, 1)
+				s.kill(1, 2)
+				s.start(1, 2)
+				s.count(2, 1)
+			})
+		})
+	}
 }

@@ -163,3 +163,16 @@ func damagedLog(t *testing.T, snapshot uint64, file string, harm func([]byte) []
 	testenv.Must(t, os.WriteFile(filepath.Join(dir, file), harm(b), 0o600))
 	return dir
 }
+
+// A machine need not write the same bytes twice, so a snapshot that replaces a damaged one can have another checksum.
+func TestRewrittenSnapshotReplacesTheOriginal(t *testing.T) {
+	rewritten := replication.SnapshotInfo{Index: 20, Epoch: 3, Sum: 2}
+	dir := longLog(t, replication.SnapshotInfo{Index: 20, Epoch: 3, Sum: 1}, rewritten)
+	j, s, err := Open(t.Context(), dir, "service")
+	testenv.Must(t, err)
+	defer j.Close()
+	if _, last, _ := s.End(); s.Snapshot.Sum != rewritten.Sum || last != 40 {
+		t.Errorf("the snapshot is %+v, and the log ends at %d", s.Snapshot, last)
+	}
+	testenv.Must(t, j.CheckEntries(t.Context(), 20))
+}
