@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -155,9 +156,9 @@ this command. If some daemon still encrypts with the key, or has it in its file,
 the command fails, and names that processor.
 
 A daemon that is not in the configuration at the moment can come back only if it
-has the key in use: a warning names those that are expected, or that vote in a
-service. Such a daemon accepts the dropped key while its file has it, so repeat
-this command when it is back.`,
+has the key in use, and accepts the dropped key while its file has it. So if it is
+expected, or votes in a service, the command names it, and exits with 7, although
+the others have dropped the key. Repeat the command when that daemon is back.`,
 		Example: `  stampede keys drop 0d1e77c3`,
 	})
 }
@@ -191,12 +192,19 @@ func keyVerb(name string, c *cobra.Command) *cobra.Command {
 		if err == nil && changed.Problem == "" {
 			changed.Problem = r.lockoutWarning(ctx)
 		}
-		if name == "drop" && changed.Problem != "" {
+		isUnfinished := name == "drop" && changed.Problem != ""
+		if isUnfinished {
 			changed.Problem += fmt.Sprintf("; the change is unfinished while an absent host accepts key %s: remove it from that host's key file, "+
 				"and repeat stampede keys drop when the host is back", changed.Key)
 		}
 		if err == nil && r.json {
-			return r.object(changed)
+			err = r.object(changed)
+		}
+		switch {
+		case err == nil && isUnfinished:
+			return exitError{errors.New(changed.Problem), membersMissing}
+		case r.json:
+			return err
 		}
 		return r.warn(err, changed.Problem)
 	})
