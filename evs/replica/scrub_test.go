@@ -152,6 +152,10 @@ func TestDamagedSnapshotIsReplacedWhileTheMajorityNeedsIt(t *testing.T) {
 			withFragileService(t, func(s *fragileService) {
 				s.stop(1)
 				s.count(2, 10)
+				for i := range 20 { // Package gob writes a map in any order, so a second snapshot gets another checksum.
+					_, err := s.replicas[2].Do(s.Context(), fmt.Append(nil, "pears ", i))
+					testenv.Must(s.T, err)
+				}
 				testenv.Must(s.T, s.replicas[2].Snapshot(s.Context()))
 				name := filepath.Join(s.dirs[2], fmt.Sprint("snapshot-", s.replicas[2].Status().Snapshot))
 				s.count(2, laterCommands)
