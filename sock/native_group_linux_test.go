@@ -89,6 +89,46 @@ func TestIPv6GroupIsReceivedOnlyFromItsInterface(t *testing.T) {
 	wantOnlyNear()
 }
 
+// The test is skipped on the many kernels that lack VRFs.
+func TestIPv6GroupInAVRFUsesOnlyItsInterface(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	h, other := &l.Hosts[0], &l.Hosts[1]
+	mustIP(t, h, "link add red up type vrf table 10")
+	for i, name := range []string{"near", "far"} {
+		plug(t, l, name, i+1)
+		mustIP(t, h, fmt.Sprintf("link set %s master red\naddr replace fd77:%d::1/64 dev %[1]s nodad", name, i+1))
+		awaitCarrier(t, h, name)
+	}
+	farReceiver := openAt(t, h, Config{Group: siteGroup, Interface: "far"})
+	farSender := openAt(t, other, Config{Group: siteGroup, Interface: "far"})
+	peer := openAt(t, other, Config{Group: siteGroup, Interface: "near"})
+	var sockets []*Socket
+	for _, kind := range []Kind{Native, Portable} {
+		s := openAt(t, h, Config{Kind: kind, Group: siteGroup, Interface: "near"})
+		sockets = append(sockets, s)
+		pass(t, s, 0, everyone, peer, fmt.Sprint("to the group from ", kind))
+		pass(t, s, 0, peer.Local(), peer, fmt.Sprint("to the peer from ", kind))
+		pass(t, peer, 0, s.Local(), s, fmt.Sprint("to ", kind))
+		pass(t, farSender, 0, everyone, farReceiver, fmt.Sprint("beside ", kind))
+		for _, a := range pass(t, peer, 0, everyone, s, fmt.Sprint("to the group of ", kind)) {
+			if a.from == farSender.Local() {
+				t.Errorf("the %v socket has received from %v", kind, a.from)
+			}
+		}
+	}
+
+	mustIP(t, h, "link del near")
+	plug(t, l, "near", 1)
+	for _, s := range sockets {
+		must(t, h.Enter(func() {
+			if err := s.Rejoin(); !errors.Is(err, ErrReopen) {
+				t.Errorf("Rejoin on a new interface: %v", err)
+			}
+		}))
+	}
+}
+
 // A processor without a key joins its group on loopback, and must not be reachable from the network.
 func TestGroupSocketGetsNoUnicast(t *testing.T) {
 	t.Parallel()

@@ -30,6 +30,9 @@ func Addresses(ifi *net.Interface) (all []Address, err error) {
 // LacksGroup returns false: groups are checked on Linux only.
 func LacksGroup(int, netip.Addr) bool { return false }
 
+// InVRF returns false: only Linux has VRFs.
+func InVRF(int) bool { return false }
+
 // ReadQueue returns no counters: they are known on Linux only.
 func ReadQueue(device string) (q Queue, err error) { return q, nil }
 
