@@ -61,6 +61,15 @@ func (b *base) mark(fd, family int) {
 	}
 }
 
+// countSingle counts a call that has sent one datagram without a sendVector.
+func (b *base) countSingle(bytes int) {
+	c := &b.status.stats
+	c.SendCalls++
+	c.SentPackets++
+	c.SentDatagrams++
+	c.SentBytes += uint64(bytes)
+}
+
 func (b *base) setReceiveBuffer(fd int) int {
 	return b.setBuffer(fd, "receive buffer", unix.SO_RCVBUFFORCE, unix.SO_RCVBUF, b.plan.ReceiveBufferBytes, defaultReceiveBuffer)
 }

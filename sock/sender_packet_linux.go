@@ -162,11 +162,7 @@ func (s *packetSender) sendShort(d *destination, parts [][]byte, bytes int) bool
 		return false
 	}
 	s.vector.begin(nil)
-	c := &s.status.stats
-	c.SendCalls++
-	c.SentPackets++
-	c.SentDatagrams++
-	c.SentBytes += uint64(bytes)
+	s.countSingle(bytes)
 	return true
 }
 

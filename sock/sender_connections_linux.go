@@ -1,0 +1,176 @@
+package sock
+
+import (
+	"errors"
+	"net/netip"
+	"slices"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"stampede/batch"
+	"stampede/internal/kernel/netif"
+)
+
+// Linux looks up the route for each datagram, unless its socket is connected. That is a tenth of a round trip between
+// programs that spin, so these get a connected socket for each peer, which sends their single datagrams.
+//
+// Such a socket must have the port of the usual one, but must not take its arrivals, as it would with the same address.
+// So it is bound to a multicast address that nobody uses. Linux then sends from the address that the route prefers, and a
+// peer gets a connection only if that is the usual socket's. IPv4 looks up the route of multicast in any case.
+//
+// Each socket is a flow of its own to fq_codel, and may use another queue of the NIC. So that no datagram overtakes a
+// backlog, the connections pause after any other batch, until the usual socket has sent nearly all of it.
+
+const (
+	// maxConnections limits the descriptors. With more peers, one sendmmsg is hardly slower than a call for each.
+	maxConnections = 8
+	// maxLightTrains is the most single datagrams of a batch for the connections: a message, and what a step adds.
+	maxLightTrains = 3
+	// pauseBatches is the number of such batches between two looks at the usual socket, each of which is a system call.
+	pauseBatches = 16
+	// nearlyEmpty is how much of its send buffer may be in use then, because a NIC frees what it has sent only later.
+	nearlyEmpty = 8 * packetCharge
+)
+
+// unusedGroup returns a multicast address that is reserved (RFC 5771, RFC 4291), and needs no zone.
+func unusedGroup(v6 bool) netip.Addr {
+	if v6 {
+		return netip.MustParseAddr("ff05::")
+	}
+	return netip.MustParseAddr("224.0.0.0")
+}
+
+// connections are the connected sockets of a udpSender.
+type connections struct {
+	*base
+	usual  *udpSender
+	all    []connection
+	opened bool // whether open was called since close
+	pause  int  // number of light batches that must take the usual way before the next look at the usual socket
+	inUse  bool // whether the present Send uses the connections
+	msgs   [1]unix.Mmsghdr
+	iov    unix.Iovec
+}
+
+type connection struct {
+	to netip.AddrPort
+	fd int
+}
+
+// open connects to the peers, unless it has tried that. A failure only costs time, so it is no error. Without flow control,
+// the send buffer must follow the link, which only that of the usual socket does.
+func (c *connections) open() {
+	if c.opened {
+		return
+	}
+	c.opened, c.pause = true, 1
+	peers := c.usual.peers
+	if c.plan.isPaced() || c.status.info.Kind != Native || len(peers) > maxConnections {
+		return
+	}
+	if steerToFirst(c.usual.outlets.first) != nil {
+		return // This is an emulation of Linux, which might send from the multicast address.
+	}
+	for _, to := range peers {
+		if fd, err := c.connect(to); err == nil {
+			c.all = append(c.all, connection{to, fd})
+		}
+	}
+}
+
+// connect returns a socket that sends to one peer from the address and the port of the usual one.
+func (c *connections) connect(to netip.AddrPort) (int, error) {
+	s, v6, local := c.usual, c.plan.v6, c.status.info.Local
+	if from, err := c.preferredSource(s.fd, to); err != nil || from != local.Addr() {
+		return -1, errors.New("the route prefers another source")
+	}
+	fd, err := s.outlets.newSocket(s.fd)
+	if err != nil {
+		return -1, err
+	}
+	err = errors.Join(
+		c.set(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1, "SO_REUSEADDR"),
+		bind(fd, netip.AddrPortFrom(unusedGroup(v6), local.Port()), v6, &c.zones),
+		unix.Connect(fd, sockaddr(to, v6, &c.zones)))
+	if err != nil {
+		unix.Close(fd)
+	}
+	return fd, err
+}
+
+// preferredSource returns the address from which a socket without one would send, in the network namespace of the
+// descriptor beside. It sends nothing.
+func (c *connections) preferredSource(beside int, to netip.AddrPort) (netip.Addr, error) {
+	family := addressFamily(c.plan.v6)
+	fd, err := netif.SocketBeside(beside, family, unix.SOCK_DGRAM, unix.IPPROTO_UDP)
+	if err != nil {
+		return netip.Addr{}, err
+	}
+	defer unix.Close(fd)
+	c.mark(fd, family) // Rules may route by the mark.
+	if err := unix.Connect(fd, sockaddr(to, c.plan.v6, &c.zones)); err != nil {
+		return netip.Addr{}, err
+	}
+	from, err := localAddress(fd, &c.zones)
+	return from.Addr(), err
+}
+
+// begin decides whether a Send uses the connections.
+func (c *connections) begin(b *batch.SendBatch) {
+	switch {
+	case len(c.all) == 0:
+	case !isLight(b):
+		c.pause = pauseBatches
+	case c.pause == 1 && c.wouldOvertake():
+		c.pause = pauseBatches
+	case c.pause > 0:
+		c.pause--
+	}
+	c.inUse = len(c.all) > 0 && c.pause == 0
+}
+
+// isLight reports whether b has only a few single datagrams, each in one piece.
+func isLight(b *batch.SendBatch) bool {
+	for i := range b.Trains {
+		if t := &b.Trains[i]; i == maxLightTrains || t.Count != 1 || len(b.Iov(t)) != 1 {
+			return false
+		}
+	}
+	return true
+}
+
+// wouldOvertake reports whether the usual socket has a backlog.
+func (c *connections) wouldOvertake() bool {
+	m, err := c.kernel.memInfo(c.usual.fd)
+	return err != nil || m[unix.SK_MEMINFO_WMEM_ALLOC] > nearlyEmpty
+}
+
+// send sends the train t of b by the connection to a peer, and reports whether it has. Otherwise nothing was sent, and the
+// usual way takes the train, and handles any error.
+func (c *connections) send(b *batch.SendBatch, t *batch.Train, to netip.AddrPort) bool {
+	i := slices.IndexFunc(c.all, func(k connection) bool { return k.to == to })
+	if i < 0 {
+		return false
+	}
+	c.iov.Base = unsafe.SliceData(b.Iov(t)[0])
+	c.iov.SetLen(t.Bytes)
+	c.msgs[0].Hdr.Iov = &c.iov
+	c.msgs[0].Hdr.SetIovlen(1)
+	_, errno := c.kernel.sendmmsg(c.all[i].fd, c.msgs[:])
+	c.iov.Base = nil
+	if errno != 0 {
+		c.pause, c.inUse = pauseBatches, false
+		return false
+	}
+	c.countSingle(t.Bytes)
+	return true
+}
+
+// close closes the connections. The kernel still sends what it keeps for them.
+func (c *connections) close() {
+	for _, k := range c.all {
+		unix.Close(k.fd)
+	}
+	c.all, c.opened, c.inUse = nil, false, false
+}
