@@ -76,6 +76,16 @@ type zone struct {
 // maxZones limits the memory that forged addresses can occupy.
 const maxZones = 64
 
+// reset forgets all interfaces. In a VRF, Linux reports the VRF as the zone of a link-local sender, but sends nothing to
+// that zone, so the VRF gets the name of the socket's interface.
+func (z *zones) reset(p *plan) {
+	z.known = nil
+	if p.vrf != 0 {
+		z.add(uint32(p.ifi.Index), p.ifi.Name) // first, so that index finds this one
+		z.add(uint32(p.vrf), p.ifi.Name)
+	}
+}
+
 // name returns the name of the interface with the given index.
 func (z *zones) name(index uint32) string {
 	for i := range z.known {

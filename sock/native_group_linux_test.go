@@ -129,6 +129,37 @@ func TestIPv6GroupInAVRFUsesOnlyItsInterface(t *testing.T) {
 	}
 }
 
+// The test is skipped on the many kernels that lack VRFs.
+func TestLinkLocalSenderInAVRFCanBeAnswered(t *testing.T) {
+	t.Parallel()
+	l := newLab(t, 2)
+	h, other := &l.Hosts[0], &l.Hosts[1]
+	mustIP(t, h, "link add red up type vrf table 10")
+	plug(t, l, "near", 1)
+	mustIP(t, h, "link set near master red\naddr add fe80::1/64 dev near nodad")
+	mustIP(t, other, "addr add fe80::2/64 dev near nodad")
+	awaitCarrier(t, h, "near")
+	for _, kind := range []Kind{Native, Portable} {
+		for _, group := range []netip.AddrPort{netip.MustParseAddrPort("[ff12::7%near]:7400"), {}} {
+			s := openAt(t, h, Config{Kind: kind, Group: group, Bind: netip.MustParseAddrPort("[fe80::1%near]:0")})
+			peer := openAt(t, other, Config{Group: group, Bind: netip.MustParseAddrPort("[fe80::2%near]:0")})
+			destinations := []netip.AddrPort{s.Local()}
+			if group.IsValid() {
+				destinations = append(destinations, everyone)
+			}
+			for _, to := range destinations {
+				text := fmt.Sprint(kind, group, to)
+				for _, a := range pass(t, peer, 0, to, s, text) {
+					if a.from != peer.Local() {
+						t.Fatalf("%s: the sender is %v, want %v", text, a.from, peer.Local())
+					}
+					pass(t, s, 0, a.from, peer, "answer to "+text)
+				}
+			}
+		}
+	}
+}
+
 // A processor without a key joins its group on loopback, and must not be reachable from the network.
 func TestGroupSocketGetsNoUnicast(t *testing.T) {
 	t.Parallel()

@@ -30,8 +30,8 @@ func Addresses(ifi *net.Interface) (all []Address, err error) {
 // LacksGroup returns false: groups are checked on Linux only.
 func LacksGroup(int, netip.Addr) bool { return false }
 
-// InVRF returns false: only Linux has VRFs.
-func InVRF(int) bool { return false }
+// VRF returns 0: only Linux has VRFs.
+func VRF(int) int { return 0 }
 
 // ReadQueue returns no counters: they are known on Linux only.
 func ReadQueue(device string) (q Queue, err error) { return q, nil }
