@@ -20,7 +20,8 @@ import (
 // peer gets a connection only if that is the usual socket's. IPv4 looks up the route of multicast in any case.
 //
 // Each socket is a flow of its own to fq_codel, and may use another queue of the NIC. So that no datagram overtakes a
-// backlog, the connections pause after any other batch, until the usual socket has sent nearly all of it.
+// backlog, the connections have no room for one. They pause when they are full, and after any other batch, until the usual
+// socket has sent nearly all that it has.
 
 const (
 	// maxConnections limits the descriptors. With more peers, one sendmmsg is hardly slower than a call for each.
@@ -29,8 +30,8 @@ const (
 	maxLightTrains = 3
 	// pauseBatches is the number of such batches between two looks at the usual socket, each of which is a system call.
 	pauseBatches = 16
-	// nearlyEmpty is how much of its send buffer may be in use then, because a NIC frees what it has sent only later.
-	nearlyEmpty = 8 * packetCharge
+	// nearlyEmpty is how much of a send buffer may be in use without a backlog, because a NIC frees what it has sent only later.
+	nearlyEmpty = 16 * packetCharge
 )
 
 // unusedGroup returns a multicast address that is reserved (RFC 5771, RFC 4291), and needs no zone.
@@ -91,6 +92,7 @@ func (c *connections) connect(to netip.AddrPort) (int, error) {
 	}
 	err = errors.Join(
 		c.set(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1, "SO_REUSEADDR"),
+		c.set(fd, unix.SOL_SOCKET, unix.SO_SNDBUF, nearlyEmpty/2, "SO_SNDBUF"), // The kernel doubles it.
 		bind(fd, netip.AddrPortFrom(unusedGroup(v6), local.Port()), v6, &c.zones),
 		unix.Connect(fd, sockaddr(to, v6, &c.zones)))
 	if err != nil {

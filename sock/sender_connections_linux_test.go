@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
+	"stampede/internal/testkit/testenv"
 )
 
 // spinOnce receives as a caller that spins.
@@ -172,5 +173,32 @@ func TestWhatAConnectionRefusesTakesTheUsualWay(t *testing.T) {
 	r.refusal = 0
 	if !r.resumes(t) {
 		t.Error("the pause does not end")
+	}
+}
+
+// A backlog in a connection would be overtaken by the next train. Here it comes from a host that does not answer ARP.
+func TestConnectionsLeaveABacklogToTheUsualSocket(t *testing.T) {
+	testenv.NotShort(t)
+	host := &newLab(t, 1).Hosts[0]
+	mustIP(t, host, "address add 10.7.0.1/24 dev eth0")
+	s := openAt(t, host, Config{
+		Bind: netip.MustParseAddrPort("10.7.0.1:0"), Peers: []netip.AddrPort{netip.MustParseAddrPort("10.7.0.2:9")}, FlowControlled: true,
+	})
+	spinOnce(t, s)
+	const count, bytes = 40, 1000 // The kernel keeps more than that for a neighbour.
+	for range count {
+		mustSend(t, s, batchOf(everyone, run(1, bytes, 0)...))
+	}
+	udp := s.impl.(*nativeSocket).sender.udp
+	if len(udp.connections.all) != 1 {
+		t.Fatal("there is no connection")
+	}
+	m, err := system{}.memInfo(udp.connections.all[0].fd)
+	must(t, err)
+	if queued := m[unix.SK_MEMINFO_WMEM_ALLOC]; queued == 0 || queued > 2*nearlyEmpty {
+		t.Errorf("the connection has queued %d bytes", queued)
+	}
+	if sent := s.Stats().SentDatagrams; sent != count {
+		t.Errorf("%d of %d datagrams were sent", sent, count)
 	}
 }
