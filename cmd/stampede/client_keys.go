@@ -158,7 +158,8 @@ the command fails, and names that processor.
 A daemon that is not in the configuration at the moment can come back only if it
 has the key in use, and accepts the dropped key while its file has it. So if it is
 expected, or votes in a service, the command names it, and exits with 7, although
-the others have dropped the key. Repeat the command when that daemon is back.`,
+the others have dropped the key. Repeat the command when that daemon is back.
+It also exits with 7 if it cannot ask a service for its voters.`,
 		Example: `  stampede keys drop 0d1e77c3`,
 	})
 }
