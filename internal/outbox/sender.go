@@ -70,30 +70,37 @@ const (
 	cannotWait                    // it takes a ticket and gets batch.ErrFull if there is no room
 )
 
+// sending is the state of a call of Send that matters only if the queue is full. As separate variables, the compiler would
+// move all of it between registers and the stack for each message.
+type sending struct {
+	ctx         context.Context
+	attempt     attempt
+	interrupted error // why the last wait has ended early
+}
+
 // Send packs a message into the queue, and returns its number. lent reports whether the queue still refers to the parts.
 //
 // A sender that cannot wait any longer makes a last attempt. So it gets no error from yielding, and keeps a place in
 // line if it calls again.
 func (s *Sender) Send(ctx context.Context, m *batch.Message, parts [][]byte, mode Mode) (number uint64, lent bool, err error) {
-	o, size, a := s.queue, 0, mayYield
+	o, size, c := s.queue, 0, sending{ctx: ctx}
 	for _, part := range parts {
 		size += len(part)
 	}
 	if mode == Try {
-		a = cannotWait
+		c.attempt = cannotWait
 	}
-	var interrupted error
 	for {
 		o.mu.Lock()
-		if a == hasReservation {
+		if c.attempt == hasReservation {
 			o.room.EndReservation(size)
 		}
 		switch {
 		case o.closed || s.closed.Load():
 			err = ErrClosed
-		case a == mayYield && o.yields(s, o.useful):
+		case c.attempt == mayYield && o.yields(s, o.useful):
 			err = errYields
-		case o.room.Free() <= 0 && !o.enterFull(s, m, size, a):
+		case o.room.Free() <= 0 && !o.enterFull(s, m, size, c.attempt):
 			err = batch.ErrFull
 		case o.compressesUnlocked(size):
 			number, err = o.appendCompressed(s, m, parts, size)
@@ -105,14 +112,9 @@ func (s *Sender) Send(ctx context.Context, m *batch.Message, parts [][]byte, mod
 		if err == nil {
 			break
 		}
-		w := o.unlockRefusing(s, err, size, a)
-		if w == nil {
-			if err == batch.ErrFull && interrupted != nil {
-				err = interrupted
-			}
+		if err = s.unlockAwaitingRoom(&c, err, size); err != nil {
 			return 0, false, err
 		}
-		a, interrupted = s.awaitRoom(ctx, w)
 	}
 	if s.tickets.HasTickets() {
 		o.room.EndTicket(&s.tickets, size)
@@ -148,16 +150,24 @@ func (o *Queue) unlockRefusing(s *Sender, reason error, size int, a attempt) (w 
 	return w
 }
 
-// awaitRoom waits for w, and returns the sender's next attempt.
-func (s *Sender) awaitRoom(ctx context.Context, w *waiter) (next attempt, interrupted error) {
-	next = hasReservation
-	if w.yields {
-		next = mayWait
+// unlockAwaitingRoom is unlockRefusing, and the wait that may follow. It returns the error of the call, or nil if that is to
+// make its next attempt.
+func (s *Sender) unlockAwaitingRoom(c *sending, reason error, size int) error {
+	w := s.queue.unlockRefusing(s, reason, size, c.attempt)
+	switch {
+	case w == nil && reason == batch.ErrFull && c.interrupted != nil:
+		return c.interrupted
+	case w == nil:
+		return reason
+	case w.yields:
+		c.attempt = mayWait
+	default:
+		c.attempt = hasReservation
 	}
-	if err := s.await(ctx, w); err != nil {
-		return cannotWait, err
+	if c.interrupted = s.await(c.ctx, w); c.interrupted != nil {
+		c.attempt = cannotWait
 	}
-	return next, nil
+	return nil
 }
 
 // enterFull reports whether a message goes on to the queue although that is full. If not, a sender that cannot wait
