@@ -104,7 +104,6 @@ func TestBadText(t *testing.T) {
 		"more words":     {good[:len(good)-1] + " x", "line 2: there is more than an ID and a key"},
 		"wrong ID":       {format + " " + short.ID().String() + " " + key[2], "damaged"},
 		"one bit":        {strings.Replace(good, key[2][:2], "AB", 1), "damaged"},
-		"twice":          {string(Format(a, a)), "line 3: key " + a.ID().String() + " is there twice"},
 		"too many":       {string(Format(a, b, c)), "line 4: there are more than 2 keys"},
 		"far too long":   {strings.Repeat("#\n", maxBytes), "longer than"},
 	} {
@@ -151,6 +150,9 @@ func TestFilesJoinedWithCatHaveBothKeys(t *testing.T) {
 		strings.TrimSpace(first) + second,
 		strings.ReplaceAll(bom+first+bom+second, "\n", "\r\n"),
 		strings.TrimSpace(first) + bom + second,
+		first + second + second,
+		first + second + first,
+		first + first + second,
 	} {
 		if keys, err := Parse([]byte(text)); err != nil || !slices.Equal(keys, want) {
 			t.Errorf("%q has the keys %v: %v", text, keys, err)
