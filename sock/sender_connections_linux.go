@@ -12,7 +12,7 @@ import (
 	"stampede/internal/kernel/netif"
 )
 
-// Linux looks up the route for each datagram, unless its socket is connected. That is a tenth of a round trip between
+// Linux looks up the route for each datagram, unless its socket is connected. That is a twentieth of a round trip between
 // programs that spin, so these get a connected socket for each peer, which sends their single datagrams.
 //
 // Such a socket must have the port of the usual one, but must not take its arrivals, as it would with the same address.
@@ -24,8 +24,8 @@ import (
 // socket has sent nearly all that it has.
 
 const (
-	// maxConnections limits the descriptors. With more peers, one sendmmsg is hardly slower than a call for each.
-	maxConnections = 8
+	// maxConnections is the most peers for which a call for each is no slower than one sendmmsg for all.
+	maxConnections = 2
 	// maxLightTrains is the most single datagrams of a batch for the connections: a message, and what a step adds.
 	maxLightTrains = 3
 	// pauseBatches is the number of such batches between two looks at the usual socket, each of which is a system call.

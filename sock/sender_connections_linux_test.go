@@ -101,7 +101,7 @@ func TestConnectionsSendFromTheUsualAddressAndTakeNoArrivals(t *testing.T) {
 			}
 			probe.Close()
 			files := openFiles(t)
-			r := newConnectedRig(t, Config{Bind: home, FlowControlled: true}, 3)
+			r := newConnectedRig(t, Config{Bind: home, FlowControlled: true}, maxConnections)
 			if r.send(t, 1); r.connected != len(r.peers) {
 				t.Errorf("%d of %d peers have a connection", r.connected, len(r.peers))
 			}
@@ -113,7 +113,7 @@ func TestConnectionsSendFromTheUsualAddressAndTakeNoArrivals(t *testing.T) {
 
 			left := r.peers[0]
 			r.peers = r.peers[1:]
-			r.SetPeers([]netip.AddrPort{r.peers[0].Local(), r.peers[1].Local()})
+			r.SetPeers([]netip.AddrPort{r.peers[0].Local()})
 			spinOnce(t, r.Socket)
 			if r.send(t, 1); r.connected != len(r.peers) {
 				t.Errorf("%d of %d remaining peers have a connection", r.connected, len(r.peers))
