@@ -282,6 +282,9 @@ func TestStopThatIsCutShortIsNoSuccess(t *testing.T) {
 		leave := r.operate()
 		r.congest(3 * time.Second)
 		defer r.beginStop()()
+		for _, c := range r.s.clientList() { // The stop would send this bye only at its end, just before its result.
+			c.endWithDaemon()
+		}
 		if err := leave(); err != errStopKilled {
 			t.Errorf("the operator gets %v", err)
 		}
