@@ -5,11 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"net/netip"
 	"os"
 	"strings"
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"stampede/internal/kernel/netif"
 )
 
 // base is what all parts of a socket share.
@@ -59,6 +62,30 @@ func (b *base) mark(fd, family int) {
 	if err = errors.Join(err, b.set(fd, unix.SOL_SOCKET, unix.SO_PRIORITY, priority, "SO_PRIORITY")); err != nil {
 		b.status.degrade("dscp", err)
 	}
+}
+
+// lookUpRoute returns a new connected socket, which the caller can ask about its route and must close. The socket is in the
+// network namespace of the descriptor beside. If from is the zero address, the kernel chooses the source.
+func (b *base) lookUpRoute(beside int, from netip.Addr, to netip.AddrPort) (int, error) {
+	p := b.plan
+	fd, err := netif.SocketBeside(beside, addressFamily(p.v6), unix.SOCK_DGRAM, unix.IPPROTO_UDP)
+	if err != nil {
+		return -1, os.NewSyscallError("socket", err)
+	}
+	level, class := unix.IPPROTO_IP, unix.IP_TOS
+	if p.v6 {
+		level, class = unix.IPPROTO_IPV6, unix.IPV6_TCLASS
+	}
+	// Rules may route by the mark and by the source. Open reports it if these cannot be set.
+	unix.SetsockoptInt(fd, level, class, p.trafficClass())
+	if from.IsValid() {
+		bind(fd, netip.AddrPortFrom(from, 0), p.v6, &b.zones)
+	}
+	if err := unix.Connect(fd, sockaddr(to, p.v6, &b.zones)); err != nil {
+		unix.Close(fd)
+		return -1, os.NewSyscallError("connect", err)
+	}
+	return fd, nil
 }
 
 // countSingle counts a call that has sent one datagram without a sendVector.

@@ -45,3 +45,6 @@ func Unmap([]byte) error { return nil }
 func checkReversePath(*net.Interface, netip.Addr, []netip.Addr) error { return nil }
 
 func (s *Socket) descriptors() ([]int, []Info) { return []int{-1}, []Info{s.Info()} }
+
+// confineInVRF does nothing, because only Linux has VRFs.
+func (*plan) confineInVRF(int) error { return nil }

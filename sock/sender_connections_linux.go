@@ -9,7 +9,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"stampede/batch"
-	"stampede/internal/kernel/netif"
 )
 
 // Linux looks up the route for each datagram, unless its socket is connected. That is a twentieth of a round trip between
@@ -49,7 +48,6 @@ type connections struct {
 	all    []connection
 	opened bool // whether open was called since close
 	pause  int  // number of light batches that must take the usual way before the next look at the usual socket
-	inUse  bool // whether the present Send uses the connections
 	msgs   [1]unix.Mmsghdr
 	iov    unix.Iovec
 }
@@ -65,7 +63,8 @@ func (c *connections) open() {
 	if c.opened {
 		return
 	}
-	c.opened, c.pause = true, 1
+	c.opened = true
+	c.pause = 1 // The first light batch must check the usual socket for a backlog.
 	peers := c.usual.peers
 	if c.plan.isPaced() || c.status.info.Kind != Native || len(peers) > maxConnections {
 		return
@@ -83,7 +82,7 @@ func (c *connections) open() {
 // connect returns a socket that sends to one peer from the address and the port of the usual one.
 func (c *connections) connect(to netip.AddrPort) (int, error) {
 	s, v6, local := c.usual, c.plan.v6, c.status.info.Local
-	if from, err := c.preferredSource(s.fd, to); err != nil || from != local.Addr() {
+	if from, err := c.preferredSource(to); err != nil || from != local.Addr() {
 		return -1, errors.New("the route prefers another source")
 	}
 	fd, err := s.outlets.newSocket(s.fd)
@@ -101,24 +100,18 @@ func (c *connections) connect(to netip.AddrPort) (int, error) {
 	return fd, err
 }
 
-// preferredSource returns the address from which a socket without one would send, in the network namespace of the
-// descriptor beside. It sends nothing.
-func (c *connections) preferredSource(beside int, to netip.AddrPort) (netip.Addr, error) {
-	family := addressFamily(c.plan.v6)
-	fd, err := netif.SocketBeside(beside, family, unix.SOCK_DGRAM, unix.IPPROTO_UDP)
+// preferredSource returns the source address that the kernel chooses for the route to a peer.
+func (c *connections) preferredSource(to netip.AddrPort) (netip.Addr, error) {
+	fd, err := c.lookUpRoute(c.usual.fd, netip.Addr{}, to)
 	if err != nil {
 		return netip.Addr{}, err
 	}
 	defer unix.Close(fd)
-	c.mark(fd, family) // Rules may route by the mark.
-	if err := unix.Connect(fd, sockaddr(to, c.plan.v6, &c.zones)); err != nil {
-		return netip.Addr{}, err
-	}
 	from, err := localAddress(fd, &c.zones)
 	return from.Addr(), err
 }
 
-// begin decides whether a Send uses the connections.
+// begin starts, continues or ends a pause, before the batch b is sent.
 func (c *connections) begin(b *batch.SendBatch) {
 	switch {
 	case len(c.all) == 0:
@@ -129,7 +122,6 @@ func (c *connections) begin(b *batch.SendBatch) {
 	case c.pause > 0:
 		c.pause--
 	}
-	c.inUse = len(c.all) > 0 && c.pause == 0
 }
 
 // isLight reports whether b has only a few single datagrams, each in one piece.
@@ -152,7 +144,7 @@ func (c *connections) wouldOvertake() bool {
 // usual way takes the train, and handles any error.
 func (c *connections) send(b *batch.SendBatch, t *batch.Train, to netip.AddrPort) bool {
 	i := slices.IndexFunc(c.all, func(k connection) bool { return k.to == to })
-	if i < 0 {
+	if i < 0 || c.pause > 0 {
 		return false
 	}
 	c.iov.Base = unsafe.SliceData(b.Iov(t)[0])
@@ -162,7 +154,7 @@ func (c *connections) send(b *batch.SendBatch, t *batch.Train, to netip.AddrPort
 	_, errno := c.kernel.sendmmsg(c.all[i].fd, c.msgs[:])
 	c.iov.Base = nil
 	if errno != 0 {
-		c.pause, c.inUse = pauseBatches, false
+		c.pause = pauseBatches
 		return false
 	}
 	c.countSingle(t.Bytes)
@@ -174,5 +166,6 @@ func (c *connections) close() {
 	for _, k := range c.all {
 		unix.Close(k.fd)
 	}
-	c.all, c.opened, c.inUse = nil, false, false
+	c.all = nil
+	c.opened = false
 }

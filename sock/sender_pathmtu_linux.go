@@ -2,7 +2,6 @@ package sock
 
 import (
 	"net/netip"
-	"os"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -62,21 +61,13 @@ func (ds *destinations) checkPaths() {
 // pathMTU returns the MTU that the kernel knows for the path to one address, in the network namespace of the
 // descriptor beside. It sends nothing.
 func (b *base) pathMTU(beside int, to netip.AddrPort) (int, error) {
-	p := b.plan
-	fd, err := netif.SocketBeside(beside, addressFamily(p.v6), unix.SOCK_DGRAM, unix.IPPROTO_UDP)
+	fd, err := b.lookUpRoute(beside, b.plan.ifAddr, to)
 	if err != nil {
-		return 0, os.NewSyscallError("socket", err)
+		return 0, err
 	}
 	defer unix.Close(fd)
-	level, class, mtu := unix.IPPROTO_IP, unix.IP_TOS, unix.IP_MTU
-	if p.v6 {
-		level, class, mtu = unix.IPPROTO_IPV6, unix.IPV6_TCLASS, unix.IPV6_MTU
+	if b.plan.v6 {
+		return b.kernel.getsockopt(fd, unix.IPPROTO_IPV6, unix.IPV6_MTU)
 	}
-	// Rules may route by the mark and by the source. Open reports it if these cannot be set.
-	unix.SetsockoptInt(fd, level, class, p.trafficClass())
-	bind(fd, netip.AddrPortFrom(p.ifAddr, 0), p.v6, &b.zones)
-	if err := unix.Connect(fd, sockaddr(to, p.v6, &b.zones)); err != nil {
-		return 0, os.NewSyscallError("connect", err)
-	}
-	return b.kernel.getsockopt(fd, level, mtu)
+	return b.kernel.getsockopt(fd, unix.IPPROTO_IP, unix.IP_MTU)
 }
