@@ -12,9 +12,9 @@ import (
 
 // mixedRouting is the scratch memory of routeMixed.
 type mixedRouting struct {
-	bySet   []ipc.Envelope // indexed by the id of the set; those of earlier deliveries are stale
-	inline  ipc.Envelope   // of the last message with inline groups
-	lastID  uint64         // of the newest envelope
+	bySet   []ipc.Envelope // envelope for each set of groups, indexed by the set's id; valid only within one delivery
+	inline  ipc.Envelope   // envelope for a message that lists its groups itself, and so has no set id
+	lastID  uint64         // ID of the envelope that was filled in last; IDs only grow
 	message wire.Message
 }
 
@@ -46,7 +46,9 @@ func (f *fanout) routeByAudience(d *order.Delivery, index deliveryIndex) (work i
 func (g *routing) routeMixed(d *order.Delivery, v *view, receivers func(*wire.Message) []ipc.Outlet) (work int) {
 	r, x, m := *g.router.Load(), &g.mixed, &g.mixed.message
 	x.bySet = extended(x.bySet, len(d.Sets))
-	stale := x.lastID // Envelopes up to this ID must be made anew.
+	// An envelope's receivers are a part of g.to, which is reused. So envelopes with an ID up to this one are out of date,
+	// and are filled in again when a message needs them.
+	stale := x.lastID
 	var previous uint64
 	frames := wire.NewFrameReader(d.Frames, d.Number) // In the head of the loop, it would be copied for each message.
 	for frames.NextMessage(m) {

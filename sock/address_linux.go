@@ -81,7 +81,7 @@ const maxZones = 64
 func (z *zones) reset(p *plan) {
 	z.known = nil
 	if p.vrf != 0 {
-		z.add(uint32(p.ifi.Index), p.ifi.Name) // first, so that index finds this one
+		z.add(uint32(p.ifi.Index), p.ifi.Name) // The interface is added first, so that index returns it for this name.
 		z.add(uint32(p.vrf), p.ifi.Name)
 	}
 }

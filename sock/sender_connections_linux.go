@@ -57,8 +57,11 @@ type connection struct {
 	fd int
 }
 
-// open connects to the peers, unless it has tried that. A failure only costs time, so it is no error. Without flow control,
-// the send buffer must follow the link, which only that of the usual socket does.
+// open opens a connected socket for each peer. Further calls do nothing until close. A peer for which this fails is
+// reached through the usual socket, so open returns no error.
+//
+// A socket without flow control gets no connections. It avoids drops by fitting its send buffer to the speed of the link,
+// and fitBuffer does that only for the usual socket.
 func (c *connections) open() {
 	if c.opened {
 		return
