@@ -16,18 +16,21 @@ import (
 //
 // Such a socket must have the port of the usual one, but must not take its arrivals, as it would with the same address.
 // So it is bound to a multicast address that nobody uses. Linux then sends from the address that the route prefers, and a
-// peer gets a connection only if that is the usual socket's. IPv4 looks up the route of multicast in any case.
+// peer gets a connection only if that is the usual socket's. The group gets no connection, because IPv4 looks up a multicast
+// route even for a connected socket.
 //
-// Each socket is a flow of its own to fq_codel, and may use another queue of the NIC. So that no datagram overtakes a
-// backlog, the connections have no room for one. They pause when they are full, and after any other batch, until the usual
-// socket has sent nearly all that it has.
+// Datagrams of different sockets can overtake each other, because fq_codel and the NIC may put them into different queues.
+// So a connection has a send buffer that is too small for a backlog. And all connections pause after a send on one has
+// failed, or after a batch that is not light. The pause ends when the usual socket's send buffer is nearly empty.
 
 const (
 	// maxConnections is the most peers for which a call for each is no slower than one sendmmsg for all.
 	maxConnections = 2
-	// maxLightTrains is the most single datagrams of a batch for the connections: a message, and what a step adds.
+	// maxLightTrains is the most datagrams that a light batch may have: enough for one message and the protocol's own datagrams.
+	// Only light batches use the connections.
 	maxLightTrains = 3
-	// pauseBatches is the number of such batches between two looks at the usual socket, each of which is a system call.
+	// During a pause, the usual socket is checked for a backlog once in pauseBatches light batches, because each check is a
+	// system call.
 	pauseBatches = 16
 	// nearlyEmpty is how much of a send buffer may be in use without a backlog, because a NIC frees what it has sent only later.
 	nearlyEmpty = 16 * packetCharge

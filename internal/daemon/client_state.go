@@ -5,7 +5,7 @@ import "sync/atomic"
 // A program's send returns before the daemon has read the message. So a connection ends in two steps: the daemon seals it, which
 // makes later sends fail, and it executes the earlier requests. The bye follows those at a stop, because it must tell
 // whether the cluster has the messages. It precedes them if a program is dismissed, because the failed send must tell why.
-// The price is that a dismissed program may report a loss which does not happen.
+// So a dismissed program may report its last messages as lost, although the daemon still sends them after the bye.
 //
 //	serving ──> sealed or departed ──> drained ──> closed      the daemon stops
 //	serving ─────────────────────────> drained ──> closed      the program ends

@@ -150,8 +150,8 @@ func (o *Queue) unlockRefusing(s *Sender, reason error, size int, a attempt) (w 
 	return w
 }
 
-// unlockAwaitingRoom is unlockRefusing, and the wait that may follow. It returns the error of the call, or nil if that is to
-// make its next attempt.
+// unlockAwaitingRoom releases the lock after a message was refused, and waits for room if the sender may wait. It returns
+// nil if Send must try again, and otherwise the error that Send must return.
 func (s *Sender) unlockAwaitingRoom(c *sending, reason error, size int) error {
 	w := s.queue.unlockRefusing(s, reason, size, c.attempt)
 	switch {

@@ -1,7 +1,7 @@
 /*
- * While a program sends a long message, several others arrive and take a block each. If these were freed, malloc would
- * return their pages to the kernel, and a new page costs more than copying an event into it. So the process keeps
- * some empty blocks for all its connections.
+ * While a program sends a long message, the library reads several incoming ones ahead, each into a block of its own.
+ * If these were freed, malloc would return their pages to the kernel, and a new page costs more than copying an event
+ * into it. So the process keeps some empty blocks for all its connections.
  */
 #include "block.h"
 
@@ -48,7 +48,7 @@ struct block *block_new(size_t bytes)
 {
 	struct block *b = take_spare();
 	if (b == NULL || b->cap < bytes) {
-		free(b); /* so the spares grow with the messages */
+		free(b); /* A spare that is too small is freed, so that larger ones replace it. */
 		b = malloc(sizeof *b + bytes);
 		if (b == NULL)
 			return NULL;

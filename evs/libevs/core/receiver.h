@@ -79,6 +79,11 @@ void receiver_free(struct receiver *r);
 
 void event_memory_keep(const struct event_memory *m);
 void event_memory_release(const struct event_memory *m);
-void event_memory_recycle(const struct event_memory *m); /* the same before receiver_free; later events may reuse the memory */
+
+/*
+ * event_memory_recycle is like event_memory_release, but may keep the block for later events. Call it only before
+ * receiver_free, which frees the blocks that were kept.
+ */
+void event_memory_recycle(const struct event_memory *m);
 
 #endif

@@ -20,8 +20,8 @@ import (
 //   - If it has waited in vain behind other records, the room is reserved for it while it is retried. Reserving at once would
 //     stop a flood until each next try. Now that costs the flood little, because the daemon is known to have a backlog.
 //
-// A ring as long as the longest message would avoid the wait for the daemon. But a ring touches all its pages in turn,
-// and a connection may have only a socket.
+// A ring as long as the longest message would avoid the wait for the daemon. But all of such a ring would become resident,
+// because even short messages use each of its pages in turn. And some connections have no ring at all.
 
 const (
 	// tryPatience is how long such a send waits, for each MiB of its message. A reservation or a hold lapses after the same
