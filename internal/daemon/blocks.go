@@ -10,11 +10,10 @@ const (
 	blockBytes    = 64 << 10
 	slabBytes     = 2 << 20 // size of a slab, the unit in which memory is taken from the system: one huge page
 	blocksPerSlab = slabBytes / blockBytes
-	maxSpareSlabs = 4 // enough for a burst of long messages, which overflows a ring even if its program keeps up
 )
 
 // blockPool has blocks of memory outside the Go heap. It takes them from slabs, and gives
-// a slab back to the operating system when none of its blocks is in use, except for a few.
+// a slab back to the operating system when none of its blocks is in use, except for one.
 //
 // A new page costs the kernel more than copying a message into it, on some virtual machines
 // sixty times as much. A slab is one huge page if the system provides them.
@@ -22,7 +21,7 @@ const (
 // It is not safe for concurrent use.
 type blockPool struct {
 	slabs  []*slab                         // slabs (large allocations that are divided into blocks) that have both used and free blocks
-	spare  []*slab                         // wholly unused slabs that are kept for reuse
+	spare  *slab                           // a wholly unused slab of memory that is kept for reuse; nil = none
 	obtain func(bytes int) ([]byte, error) // allocates a slab of memory; nil means ipcio.Map, and only tests set another function
 }
 
@@ -43,8 +42,23 @@ type block struct {
 
 // take returns an empty block. It returns false if the system has no memory.
 func (p *blockPool) take() (b *block, ok bool) {
-	if len(p.slabs) == 0 && !p.addSlab() {
-		return nil, false
+	if len(p.slabs) == 0 {
+		s := p.spare
+		if p.spare = nil; s == nil {
+			obtain := p.obtain
+			if obtain == nil {
+				obtain = ipcio.Map
+			}
+			memory, err := obtain(slabBytes)
+			if err != nil {
+				return nil, false
+			}
+			s = &slab{memory: memory}
+			for i := range blocksPerSlab {
+				s.free = append(s.free, i*blockBytes)
+			}
+		}
+		p.slabs = append(p.slabs, s)
 	}
 	s := p.slabs[len(p.slabs)-1]
 	last := len(s.free) - 1
@@ -54,29 +68,6 @@ func (p *blockPool) take() (b *block, ok bool) {
 		p.slabs = p.slabs[:len(p.slabs)-1]
 	}
 	return &block{slab: s, at: at, memory: s.memory[at : at+blockBytes]}, true
-}
-
-// addSlab adds a spare or new slab to p.slabs. It returns false if the system has no memory.
-func (p *blockPool) addSlab() bool {
-	if last := len(p.spare) - 1; last >= 0 {
-		p.slabs = append(p.slabs, p.spare[last])
-		p.spare = p.spare[:last]
-		return true
-	}
-	obtain := p.obtain
-	if obtain == nil {
-		obtain = ipcio.Map
-	}
-	memory, err := obtain(slabBytes)
-	if err != nil {
-		return false
-	}
-	s := &slab{memory: memory}
-	for i := range blocksPerSlab {
-		s.free = append(s.free, i*blockBytes)
-	}
-	p.slabs = append(p.slabs, s)
-	return true
 }
 
 // put takes a block back.
@@ -89,10 +80,10 @@ func (p *blockPool) put(b *block) {
 	case blocksPerSlab:
 		i := slices.Index(p.slabs, s)
 		p.slabs = slices.Delete(p.slabs, i, i+1)
-		if len(p.spare) == maxSpareSlabs {
+		if p.spare != nil {
 			ipcio.Unmap(s.memory)
 			return
 		}
-		p.spare = append(p.spare, s)
+		p.spare = s
 	}
 }
