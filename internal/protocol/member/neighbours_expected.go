@@ -35,6 +35,12 @@ func asList(n wire.Note) wire.Note {
 	return expectationOf(Voters{IDs: Voters{Count: int(n.Expected)}.List(), Count: int(n.Expected)})
 }
 
+// haveSameVoters reports whether two notes describe the same voters. It compares their numbers first, because a peer can
+// claim any number, and asList takes time and memory for each voter.
+func haveSameVoters(a, b wire.Note) bool {
+	return a == b || a.Expected == b.Expected && asList(a) == asList(b)
+}
+
 // noteExpected takes over what a peer's Join or Beacon says that it expects.
 func (n *neighbours) noteExpected(p *peer, j *wire.Join) {
 	note, _ := j.Note(p.id)
@@ -51,7 +57,7 @@ func (n *neighbours) noteExpected(p *peer, j *wire.Join) {
 // unknown.
 func (n *neighbours) expectDifference(p *peer) string {
 	own, other := n.expects, p.expects
-	if !n.cfg.countsVotes() || other.Expected == 0 || other == own || asList(other) == asList(own) {
+	if !n.cfg.countsVotes() || other.Expected == 0 || haveSameVoters(own, other) {
 		return ""
 	}
 	const cure = ": set the same expect on all hosts, and reload"
