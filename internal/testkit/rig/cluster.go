@@ -75,6 +75,8 @@ func New(t testing.TB, o Options) *Cluster {
 		o.Hosts = cmp.Or(o.Hosts, len(o.Lab.Hosts))
 		testenv.NeedCommand(t, "nft", "unshare", "nsenter")
 	}
+	// The first call of t.TempDir decides when all such directories are removed. That must be after the hosts have stopped.
+	t.TempDir()
 	dir, err := os.MkdirTemp("", "rig") // t.TempDir would make the paths of sockets too long
 	testenv.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
