@@ -93,10 +93,38 @@ func TestNoAllocations(t *testing.T) {
 				if name == "Events" {
 					each = len(hs) // the payload that each receiver may keep
 				}
-				measure(t, hs, receive, 100_000, each, forms[0].send)
+				send := forms[0].send
+				if name == "TryReceive" {
+					receive, send = paced(receive, send, len(hs))
+				}
+				measure(t, hs, receive, 100_000, each, send)
 			})
 		}
 	})
+}
+
+// paced returns functions with which the sender stays at most 1,000 messages ahead of so many receivers. On a busy machine,
+// a receiver that spins would otherwise fall behind. The processor would then copy its backlog, which has to allocate.
+func paced(receive receiveForm, send func(*evs.Handle) error, receivers int) (receiveForm, func(*evs.Handle) error) {
+	const maxAhead = 1000
+	var received atomic.Pointer[atomic.Uint64]
+	received.Store(new(atomic.Uint64)) // until a receiver has begun
+	sent := 0
+	pacedReceive := func(ctx context.Context, h *evs.Handle, count *atomic.Uint64) {
+		received.Store(count)
+		receive(ctx, h, count)
+	}
+	pacedSend := func(h *evs.Handle) error {
+		for sent-int(received.Load().Load())/receivers > maxAhead {
+			runtime.Gosched()
+		}
+		err := send(h)
+		if err == nil {
+			sent++
+		}
+		return err
+	}
+	return pacedReceive, pacedSend
 }
 
 // joined returns a handle of each of some processors, which has joined testGroup.
