@@ -40,3 +40,14 @@ func call(trap uintptr, fd int, b []byte) (int, error) {
 	}
 	return int(n), nil
 }
+
+// mayOmitCall reports whether a goroutine that wakes may go on without a call, which might have to wake the monitor.
+func mayOmitCall() bool { return mayBeRaw.Load() }
+
+// mayHaveShutDown returns false only if the peer of a socket can still write to it.
+func mayHaveShutDown(fd int) bool {
+	p := unix.PollFd{Fd: int32(fd), Events: pollShutDown}
+	var timeout unix.Timespec
+	n, _, _ := unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&p)), 1, uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)
+	return n != 0
+}
