@@ -73,7 +73,7 @@ func TestNoAllocations(t *testing.T) {
 				continue // it waits for an answer, and the daemon keeps a copy
 			}
 			t.Run(f.name, func(t *testing.T) {
-				measure(t, hs, receiveForms["Receive"], f.count, 0, f.send)
+				measure(t, hs, receiveForms["Receive"], workload{count: f.count, send: f.send})
 			})
 		}
 		t.Run("sealed", func(t *testing.T) {
@@ -85,46 +85,22 @@ func TestNoAllocations(t *testing.T) {
 			for i := range cs {
 				cs[i].KeyFile, cs[i].Insecure = path, false
 			}
-			measure(t, joined(t, cs), receiveForms["Receive"], 100_000, 0, forms[0].send)
+			measure(t, joined(t, cs), receiveForms["Receive"], workload{count: 100_000, send: forms[0].send})
 		})
 		for name, receive := range receiveForms {
 			t.Run("to "+name, func(t *testing.T) {
-				each := 0
-				if name == "Events" {
-					each = len(hs) // the payload that each receiver may keep
+				w := workload{count: 100_000, send: forms[0].send}
+				switch name {
+				case "Events":
+					w.each = len(hs) // the payload that each receiver may keep
+				case "TryReceive":
+					// On a busy machine, a receiver that spins falls behind. To copy its backlog has to allocate.
+					w.maxAhead = 1000
 				}
-				send := forms[0].send
-				if name == "TryReceive" {
-					receive, send = paced(receive, send, len(hs))
-				}
-				measure(t, hs, receive, 100_000, each, send)
+				measure(t, hs, receive, w)
 			})
 		}
 	})
-}
-
-// paced returns functions with which the sender stays at most 1,000 messages ahead of so many receivers. On a busy machine,
-// a receiver that spins would otherwise fall behind. The processor would then copy its backlog, which has to allocate.
-func paced(receive receiveForm, send func(*evs.Handle) error, receivers int) (receiveForm, func(*evs.Handle) error) {
-	const maxAhead = 1000
-	var received atomic.Pointer[atomic.Uint64]
-	received.Store(new(atomic.Uint64)) // until a receiver has begun
-	sent := 0
-	pacedReceive := func(ctx context.Context, h *evs.Handle, count *atomic.Uint64) {
-		received.Store(count)
-		receive(ctx, h, count)
-	}
-	pacedSend := func(h *evs.Handle) error {
-		for sent-int(received.Load().Load())/receivers > maxAhead {
-			runtime.Gosched()
-		}
-		err := send(h)
-		if err == nil {
-			sent++
-		}
-		return err
-	}
-	return pacedReceive, pacedSend
 }
 
 // joined returns a handle of each of some processors, which has joined testGroup.
@@ -137,23 +113,36 @@ func joined(t *testing.T, cs []evs.Config) (hs []*evs.Handle) {
 	return hs
 }
 
+// workload is what measure sends.
+type workload struct {
+	send     func(h *evs.Handle) error
+	count    int // messages in a round
+	each     int // allocations that are allowed for each message
+	maxAhead int // limit of the deliveries that all receivers together still lack; 0 = none
+}
+
 // measure counts the allocations of a number of messages, after as many that
 // are not counted. What recurs with messages is there in each round; queues that
 // grow to a length that no round before has reached are not, so the least of
 // some rounds counts.
-func measure(t *testing.T, hs []*evs.Handle, receive receiveForm, count, each int, send func(h *evs.Handle) error) {
+func measure(t *testing.T, hs []*evs.Handle, receive receiveForm, w workload) {
+	count := w.count
 	if os.Getenv(testenv.LongTests) != "1" {
 		count /= 5
 	}
 	received := receivers(hs, receive)
 	defer received.stop()
 	round := func() {
-		target := received.count.Load() + uint64(count*len(hs))
+		target := received.count.Load()
 		for range count {
-			if err := untilAccepted(func() error { return send(hs[0]) }); err != nil {
+			for w.maxAhead > 0 && received.count.Load()+uint64(w.maxAhead) < target {
+				runtime.Gosched()
+			}
+			if err := untilAccepted(func() error { return w.send(hs[0]) }); err != nil {
 				t.Error(err)
 				return
 			}
+			target += uint64(len(hs))
 		}
 		for received.count.Load() < target {
 			runtime.Gosched()
@@ -170,7 +159,7 @@ func measure(t *testing.T, hs []*evs.Handle, receive receiveForm, count, each in
 		made = append(made, after.Mallocs-before.Mallocs)
 		// The runtime allocates for itself, and a processor for each Beacon.
 		others := max(count/1000, 100) + int(time.Since(begin).Milliseconds())
-		if after.Mallocs-before.Mallocs <= uint64(each*count+others) {
+		if after.Mallocs-before.Mallocs <= uint64(w.each*count+others) {
 			return
 		}
 	}
