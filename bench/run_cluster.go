@@ -219,7 +219,7 @@ func (c *cluster) handleMessage(m *message) error {
 	return nil
 }
 
-// show shows how fast the slowest worker is.
+// show shows how fast the slowest host is.
 func (c *cluster) show(w *process, m *worker.Mark) {
 	if m.Delivered > w.last.Delivered {
 		c.lastDelivery = time.Now()
@@ -227,7 +227,7 @@ func (c *cluster) show(w *process, m *worker.Mark) {
 	if w.last.At > 0 && m.At > w.last.At {
 		w.rate = float64(m.Delivered-w.last.Delivered) * 1e9 / float64(m.At-w.last.At)
 	}
-	if w.last = *m; !c.delivers(w.host) {
+	if w.last = *m; w.isDaemon || !c.delivers(w.host) {
 		return
 	}
 	slowest := w.rate
@@ -235,6 +235,9 @@ func (c *cluster) show(w *process, m *worker.Mark) {
 		if !other.isDaemon && other.stage != gone && c.delivers(other.host) {
 			slowest = min(slowest, other.rate)
 		}
+	}
+	if c.scenario.isInC() {
+		slowest *= float64(c.scenario.handles()) // In C, each worker counts the messages of only one handle.
 	}
 	if slowest >= 0 {
 		c.progress.show(c.scenario, float64(m.At-w.start)/1e9, slowest)

@@ -126,11 +126,16 @@ func (b *bench) worker(where *site) []string {
 
 // processes returns the number of workers that have an assignment. Only in C is each handle a process of its own.
 func (s *Scenario) processes(a *worker.Assignment) int {
-	library, _ := s.library()
-	if a.Daemon || a.IsStranger() || library == "" || library == consensus {
+	if a.Daemon || a.IsStranger() || !s.isInC() {
 		return 1
 	}
 	return s.clients() * s.handles()
+}
+
+// isInC reports whether the programs that send and receive are written in C.
+func (s *Scenario) isInC() bool {
+	library, _ := s.library()
+	return library != "" && library != consensus
 }
 
 // command returns the command of one of the processes of a host, and what it reads first. Clients in C (client.c) have their assignment in

@@ -503,6 +503,25 @@ func TestProgressFitsATerminal(t *testing.T) {
 	}
 }
 
+// A daemon counts no deliveries, and a program in C only those of its own groups.
+func TestProgressShowsTheRateOfAHost(t *testing.T) {
+	for via, want := range map[string]string{"daemon": " 1,000 messages/s", "libevs": " 8,000 messages/s"} {
+		s := short()
+		s.Via, s.Groups = via, 8
+		var line bytes.Buffer
+		c := newCluster(&s, newProgress(&line, true))
+		program, daemon := &process{host: 1, rate: -1}, &process{host: 1, rate: -1, isDaemon: true}
+		c.workers = []*process{program, daemon}
+		for second := range 2 {
+			c.show(program, &worker.Mark{At: int64(second+1) * 1e9, Delivered: uint64(second) * 1000})
+			c.show(daemon, &worker.Mark{At: int64(second+1) * 1e9})
+		}
+		if text := line.String(); !strings.Contains(text, want) || strings.Contains(text, " 0 messages/s") {
+			t.Errorf("via %s: %q, want%s", via, text, want)
+		}
+	}
+}
+
 // Those who live are compared as ever when one was killed.
 func TestKilledHostIsMissedByNobody(t *testing.T) {
 	testenv.NotShort(t)
