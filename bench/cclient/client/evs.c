@@ -111,8 +111,11 @@ int bus_cast(const void *msg, size_t length, int flags)
 
 int bus_congested(void) { return 0; } /* CS_ERR_TRY_AGAIN tells */
 
-/* There is room when the daemon has sent something, and then there are deliveries. */
-int64_t bus_retry_ns(void) { return 1000 * 1000; }
+/*
+ * There is room when the daemon has sent something, and then there are deliveries. The timer is only a reserve, and a
+ * host's programs share one try in each millisecond: otherwise their timers would take more CPU time than their messages.
+ */
+int64_t bus_retry_ns(void) { return (int64_t)handles * 1000 * 1000; }
 
 uint64_t bus_window(void) { return UINT64_MAX; } /* the queue in the daemon is the limit */
 
