@@ -112,8 +112,8 @@ int bus_cast(const void *msg, size_t length, int flags)
 int bus_congested(void) { return 0; } /* CS_ERR_TRY_AGAIN tells */
 
 /*
- * There is room when the daemon has sent something, and then there are deliveries. The timer is only a reserve, and a
- * host's programs share one try in each millisecond: otherwise their timers would take more CPU time than their messages.
+ * There is room when the daemon has sent something, and then there are deliveries. The timer is only a reserve. The
+ * programs that divide the groups share one try in each millisecond, or their timers would take a fifth of all CPU time.
  */
 int64_t bus_retry_ns(void) { return (int64_t)handles * 1000 * 1000; }
 
