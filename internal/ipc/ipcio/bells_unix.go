@@ -10,22 +10,21 @@ const maxUnreadBells = 3
 
 // BellReader waits for the doorbells of a ring, and leaves most of them in the socket. It is not safe for concurrent use.
 //
-// To read a doorbell makes the other end of the socket writable anew. If that belongs to a Go process, this wakes one of
-// its threads for nothing. The runtime's poller reports each new doorbell, even if earlier ones are unread.
+// A doorbell is a byte that the ring's writer sends to wake the reader. Each time such a byte is read, the kernel tells the
+// writer that its socket has room. If the writer is a Go program, that wakes one of its threads, which has nothing to do.
+// Unread doorbells do no harm, because the runtime's poller is edge-triggered and still reports each new one.
 type BellReader struct {
-	socket Reader
+	socket *Reader
 	read   func(fd uintptr) bool // the function with which socket would wait and read
 	ring   *RingReader
 	unread int  // number of waits that have ended since the last read
-	slept  bool // whether the present call of Wait has slept
+	tried  bool // whether try has run in the present call of Wait
 	bells  [64]byte
 }
 
 // NewBellReader returns a BellReader for a ring whose doorbells come through a socket of package net.
 func NewBellReader(raw syscall.RawConn, ring *RingReader) *BellReader {
-	r := &BellReader{ring: ring}
-	r.socket.init(raw, read)
-	r.socket.wait = true
+	r := &BellReader{socket: NewWaitingReader(raw), ring: ring}
 	r.read, r.socket.try = r.socket.try, r.try
 	return r
 }
@@ -33,7 +32,7 @@ func NewBellReader(raw syscall.RawConn, ring *RingReader) *BellReader {
 // Wait waits for the doorbell that RingReader.PrepareSleep has asked for. It may return earlier. Its errors are those of
 // Reader.Read.
 func (r *BellReader) Wait() error {
-	r.slept = false
+	r.tried = false
 	_, err := r.socket.Read(r.bells[:])
 	return err
 }
@@ -41,8 +40,8 @@ func (r *BellReader) Wait() error {
 // try reports whether the wait is over. The poller forgets what came before the first call, so that call must find a
 // doorbell or the end of the socket by itself.
 func (r *BellReader) try(fd uintptr) (done bool) {
-	first := !r.slept
-	r.slept = true
+	first := !r.tried
+	r.tried = true
 	switch {
 	case !mayOmitCall():
 	case r.ring.IsRung():

@@ -41,7 +41,7 @@ func call(trap uintptr, fd int, b []byte) (int, error) {
 	return int(n), nil
 }
 
-// mayOmitCall reports whether a goroutine that wakes may go on without a call, which might have to wake the monitor.
+// mayOmitCall reports whether a system call may be skipped. It may not if it is the one that must wake the runtime's monitor.
 func mayOmitCall() bool { return mayBeRaw.Load() }
 
 // mayHaveShutDown returns false only if the peer of a socket can still write to it.
