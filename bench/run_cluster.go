@@ -227,7 +227,8 @@ func (c *cluster) show(w *process, m *worker.Mark) {
 	if w.last.At > 0 && m.At > w.last.At {
 		w.rate = float64(m.Delivered-w.last.Delivered) * 1e9 / float64(m.At-w.last.At)
 	}
-	if w.last = *m; w.isDaemon || !c.delivers(w.host) {
+	w.last = *m
+	if w.isDaemon || !c.delivers(w.host) {
 		return
 	}
 	slowest := w.rate

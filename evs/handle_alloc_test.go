@@ -94,7 +94,7 @@ func TestNoAllocations(t *testing.T) {
 				case "Events":
 					w.each = len(hs) // the payload that each receiver may keep
 				case "TryReceive":
-					// On a busy machine, a receiver that spins falls behind. To copy its backlog has to allocate.
+					// On a busy machine, a receiver that spins falls behind. The processor then copies its backlog, which allocates.
 					w.maxAhead = 1000
 				}
 				measure(t, hs, receive, w)

@@ -112,8 +112,8 @@ int bus_cast(const void *msg, size_t length, int flags)
 int bus_congested(void) { return 0; } /* CS_ERR_TRY_AGAIN tells */
 
 /*
- * There is room when the daemon has sent something, and then there are deliveries. The timer is only a reserve. The
- * programs that divide the groups share one try in each millisecond, or their timers would take a fifth of all CPU time.
+ * There is room when the daemon has sent something, and then there are deliveries. So this timer is only a fallback.
+ * It grows with the number of programs, one for each group: at 1 ms, eight programs on each host lose a fifth of the rate.
  */
 int64_t bus_retry_ns(void) { return (int64_t)handles * 1000 * 1000; }
 
