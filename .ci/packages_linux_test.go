@@ -56,7 +56,7 @@ func rpmlint(t *testing.T, dist string) {
 
 // The package is newer than the releases, and each commit of a repository gets a later version than the commit before it.
 func versionsAscend(t *testing.T, dist string) {
-	wantAscending(t, "0~20261231235959.1d393d0", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0", "0.15.0", "0.16.0", "0.17.0", "0.18.0", "0.19.0", onHost(t, `dpkg-deb --field "$1"/stampede_*.deb Version`, dist).stdout)
+	wantAscending(t, "0~20261231235959.1d393d0", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0", "0.11.0", "0.12.0", "0.13.0", "0.14.0", "0.15.0", "0.16.0", "0.17.0", "0.18.0", "0.19.0", "0.20.0", onHost(t, `dpkg-deb --field "$1"/stampede_*.deb Version`, dist).stdout)
 
 	clone, versions := t.TempDir(), []string{"0.9.0"}
 	onHost(t, `git init -q "$1"`, clone)

@@ -22,7 +22,7 @@ func versionLine() string {
 }
 
 // version returns the tag that the program was built from. Without a tag, it returns
-// the last release and the commit, as in 0.19.0+0123456789ab.
+// the last release and the commit, as in 0.20.0+0123456789ab.
 func version() string {
 	info, _ := debug.ReadBuildInfo()
 	return versionOf(tag, cmp.Or(info, &debug.BuildInfo{}))

@@ -8,7 +8,7 @@ import (
 
 // lastRelease is the commit with which the search compares by default. At each release, update it and empty
 // the list accepted.
-const lastRelease = "3c1142a5"
+const lastRelease = "7ef4a4cf"
 
 // An exception accepts that some columns of some situations are worse than in the last release, up to a bound.
 type exception struct {
