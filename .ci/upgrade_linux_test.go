@@ -30,6 +30,7 @@ func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 	}()
 	s.onAll(t, "dpkg -i last/stampede_*.deb; echo 'expect = [1, 2, 3]' >>/etc/stampede/stampede.toml")
 	s.formCluster(t)
+	s.first.keepsDaemonForAReplicaUser(t)
 
 	for i, m := range all {
 		others := slices.Delete(slices.Clone(all), i, i+1)
@@ -73,6 +74,16 @@ func TestPackagesUpgradeFromTheLastRelease(t *testing.T) {
 		}
 		t.Logf("host %d: %s messages during its upgrade", i+1, others[0].run(t, "wc -l </run/received").stdout)
 	}
+}
+
+// keepsDaemonForAReplicaUser installs the new package while a user who is not in replica-users has joined a service's
+// group. The new daemon would refuse that program, so the old one must go on.
+func (m machine) keepsDaemonForAReplicaUser(t *testing.T) {
+	m.run(t, `setpriv --reuid 61001 --regid stampede --clear-groups stampede recv 'kv#all' >/dev/null 2>&1 & echo $! >/run/replica
+		stampede wait 'kv#all' --timeout 5m`)
+	m.keepsDaemon(t, "dpkg -i stampede_*.deb").wantInErrors(t, "replica-users")
+	m.run(t, "kill $(cat /run/replica)")
+	m.Await(t, "the program has gone", func() bool { return m.try("stampede config check").err == nil })
 }
 
 // changeKeyAround changes the key, and calls halfway while all key files have both. The third host runs the last release, and

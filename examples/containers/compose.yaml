@@ -32,7 +32,8 @@ x-settings: &settings
 
 services:
   # Your programs are further services here. They find the daemon of node1 if they mount the volume run1 at /run/stampede,
-  # and run as root or in the group 65532. Start them with depends_on: {node1: {condition: service_healthy}}.
+  # and run as root or as the user 65532. Other users need the group 65532, and cannot use the groups of replicated services.
+  # Start them with depends_on: {node1: {condition: service_healthy}}.
   node1:
     <<: *daemon
     environment: {<<: *settings, STAMPEDE_ID: 1}

@@ -42,6 +42,7 @@ install='
 	printf "STAMPEDE_ID=%s\nSTAMPEDE_EXPECT=%s\n" "$id" "$expect" >/etc/default/stampede
 	systemctl daemon-reload
 	systemctl --quiet enable stampede.socket stampede.service
+	stampede config check >/dev/null # after an error, the old daemon goes on
 	systemctl restart stampede.service
 	stampede wait --timeout 1m --members "$present" # as many as before
 '

@@ -37,7 +37,7 @@
 //	server.go      accepts clients, and disconnects them when it stops
 //	handshake.go   accepts or refuses a client, and opens its parts; attach.go: an event socket without a descriptor
 //	policy.go      which user may do what; users.go: how much a user may have
-//	services.go    who may send to replicas; services_protected.go: the stricter rule of protected-services
+//	services.go    who may send to replicas; services_protected.go: who may use the groups of services
 //	admission.go   which programs must be there before the processor joins the cluster
 //	limits.go      sizes and times on the way of an event; records.go converts events to records
 //	admin.go       answers queries and commands; keys.go: those for the keys; control.go: the operator's side

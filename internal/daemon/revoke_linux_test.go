@@ -28,7 +28,7 @@ func TestReloadDisconnectsOnlyThoseWhoUseALostRight(t *testing.T) {
 		"does not hold":            {before: Policy{Hold: both}, after: Policy{Hold: one}},
 		"receives all groups":      {before: Policy{Admin: both}, after: Policy{Admin: one}, options: monitor, want: evs.ErrDenied},
 		"former operator":          {before: Policy{Admin: both}, after: Policy{Admin: one}},
-		"first replica-users":      {after: Policy{Replica: one}, groups: all, want: evs.ErrDenied},
+		"removed replica user":     {before: Policy{Replica: both}, after: Policy{Replica: one}, groups: all, want: evs.ErrDenied},
 		"wider protection":         {before: Policy{Replica: one, Protected: lock}, after: Policy{Replica: one}, groups: all, want: evs.ErrDenied},
 		"reads an open service":    {before: Policy{Replica: both}, after: Policy{Replica: one, Protected: lock}, groups: all},
 		"replica of an open one":   {before: Policy{Replica: both}, after: Policy{Replica: one, Protected: lock}, groups: kvGroups, want: evs.ErrDenied},
@@ -42,7 +42,7 @@ func TestReloadDisconnectsOnlyThoseWhoUseALostRight(t *testing.T) {
 				r.as(stranger, func() { loses = r.dial(c.options) })
 				r.as(servant, func() { keeps = r.dial(c.options) })
 				must(t, loses.Join(ctx, append([]evs.Group{group}, c.groups...)...))
-				must(t, keeps.Join(ctx, all...))
+				must(t, keeps.Join(ctx, c.groups[:min(1, len(c.groups))]...))
 				_, err := r.s.Reload()
 				must(t, err)
 				if err := loses.Flush(ctx); !errors.Is(err, c.want) {

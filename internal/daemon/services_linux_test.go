@@ -41,6 +41,7 @@ func (r *rig) dialAs(uid int) (h *evs.Handle) {
 func TestOperatorsOfServices(t *testing.T) {
 	testenv.NeedRoot(t)
 	withRig(t, func(t *testing.T, r *rig) {
+		r.s.setPolicy(Policy{Replica: Accounts{UIDs: []uint32{servant}}})
 		r.openToAll()
 		must(t, r.service("kv"))
 		ctx, other, operator := testContext(t), r.dialAs(stranger), r.dialAs(0)
