@@ -147,6 +147,20 @@ func TestStopSendsAWaitingClientElsewhere(t *testing.T) {
 	})
 }
 
+// A stop can end a connection between pipelined requests, and the client then repeats all of them at another replica.
+func TestRepeatedRequestsTakeNoLockFromAnotherHolder(t *testing.T) {
+	run(t, func(c *cluster) {
+		for id := range evs.ProcessorID(2) {
+			c.want(http.StatusOK, 1, id+1, "/locks/x/acquire", `{"holder": "a", "ttl_ms": 60000}`)
+			c.want(http.StatusOK, 1, id+1, "/locks/x/renew", `{"token": 1, "ttl_ms": 60000}`)
+		}
+		c.want(http.StatusOK, 0, 1, "/locks/x/release", `{"token": 1}`)
+		c.want(http.StatusOK, 2, 3, "/locks/x/acquire", `{"holder": "b", "ttl_ms": 60000}`)
+		c.want(http.StatusConflict, 0, 2, "/locks/x/release", `{"token": 1}`)
+		c.want(http.StatusOK, 2, 3, "/locks/x/renew", `{"token": 2, "ttl_ms": 60000}`)
+	})
+}
+
 // A lease outlives the replica that gave it, ends when its holder is silent, and is renewed at any replica.
 func TestLease(t *testing.T) {
 	run(t, func(c *cluster) {
