@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +22,18 @@ func TestMain(m *testing.M) {
 		return
 	}
 	os.Exit(testenv.Run(m))
+}
+
+// A word after a replica's flags must not be sent to the service as a command.
+func TestStrayWordsAreRefused(t *testing.T) {
+	testenv.Real(t)
+	for _, words := range []string{"-id 1 -voters 1 2 3", "import old.db 2"} {
+		cmd := exec.Command(os.Args[0], strings.Fields(words)...)
+		cmd.Args[0] = name
+		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != 2 || !strings.Contains(string(out), `"2" is no flag`) {
+			t.Errorf("%s: %v, %s", words, cmd.ProcessState, out)
+		}
+	}
 }
 
 // tableWithRow returns a closed table with one row that no replica has written.

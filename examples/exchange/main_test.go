@@ -150,6 +150,8 @@ func TestCertificateDecidesForWhichGatewayAClientActs(t *testing.T) {
 	want(command("gateway-1", "send", "-replicas", address, "sell 2 5 100 1000000"), "may not act for gateway 2")
 	want(command("", "send", "-replicas", address, "cancel 1 2"), "may not act for gateway 1")
 	want(command("gateway-1", "follow", "-replicas", address, "-gateway", "2"), "topic 2")
+	want(command("gateway-1", "follow", "-replicas", address, "127.0.0.1:1"), "is no flag")
+	want(command("gateway-1", "load", "-replicas", address, "127.0.0.1:1"), "is no flag")
 }
 
 // certify writes NAME.pem, with a certificate and its key, for each name. It returns the file of their authority.

@@ -159,6 +159,19 @@ func TestStopClosesAnIdleConnectionWhileAnotherWorks(t *testing.T) {
 	finished.Wait()
 }
 
+// A hook for certificates or logs may send SIGHUP to every server.
+func TestHangupEndsNoReplica(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	bind := testenv.FreePorts(t, "127.0.0.1", 1)[0].String()
+	p := start(t, "-id", "1", "-voters", "1", "-bind", bind, "-peers", bind, "-in-memory")
+	p.Signal(syscall.SIGHUP)
+	p.Signal(syscall.SIGTERM)
+	if err := p.Wait(t); err != nil {
+		t.Errorf("the replica ends with %v", err)
+	}
+}
+
 // Earlier versions of the rules can apply half of a transaction.
 func TestDefaultFlagsReachVersion2(t *testing.T) {
 	testenv.NotShort(t)

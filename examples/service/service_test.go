@@ -45,6 +45,18 @@ func TestOnlyAVersionBelowTheDefaultCausesAWarning(t *testing.T) {
 	}
 }
 
+func TestStrayWordsAreRefused(t *testing.T) {
+	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
+	for args, word := range map[string]string{"-in-memory -voters 1 2 3": "2", "-voters 1 2 3 -in-memory": "2", "-in-memory false": "false"} {
+		flag.CommandLine = flag.NewFlagSet("kv", flag.PanicOnError)
+		s := New("kv")
+		flag.CommandLine.Parse(strings.Fields(args))
+		if err := s.Run(nothing{}, nil); !errors.Is(err, errFlags) || !strings.Contains(err.Error(), fmt.Sprintf("%q is no flag", word)) {
+			t.Errorf("%q: %v", args, err)
+		}
+	}
+}
+
 func TestFlagsMustSayWhereTheDataAre(t *testing.T) {
 	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
 	for args, refused := range map[string]bool{"": true, "-data=": true, "-data=dir -in-memory": true, "-data=dir": false, "-in-memory": false} {

@@ -21,6 +21,9 @@ const disconnected = 6
 func main() {
 	copies := flag.Int("copies", 3, "how many copies of this program the cluster has, one on each host")
 	flag.Parse()
+	if flag.NArg() > 0 {
+		log.Fatalf("%q is no flag", flag.Arg(0))
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
