@@ -94,6 +94,19 @@ func TestLateHellosGiveNoOldTime(t *testing.T) {
 	}
 }
 
+// A replica that has just started knows no timely Hello, so only its own clock and a round trip tell the delay.
+func TestStartInABacklogGivesNoOldTime(t *testing.T) {
+	playVersions(t, []int{1, 1, 1}, func(w *world) {
+		w.unheard[0] = b | c
+		w.restart(0)
+		l := backlog{world: w}
+		for at := int64(0); at < 9500e6; at += backlogStep {
+			l.step(2e9)
+		}
+		w.expect(w.hosts[0].Core.Stamp() != 0, "the replica has no time: %s", w.hosts[0].Core.Status().Problem)
+	})
+}
+
 // After a pause, replies overtake the old Hellos. The replica's own clock may be wrong, or it may have just started.
 func TestRetransmittedHellosGiveNoOldTime(t *testing.T) {
 	for _, start := range []struct{ skew, heard int64 }{{0, 0}, {0, 1e9}, {hour, 1e9}, {-hour, 1e9}} {
