@@ -117,6 +117,21 @@ func (c *cutConn) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// The connection ends in the middle of a pipeline, and the client repeats what is unanswered.
+func TestOrderlyStopAppliesNoCommandTwice(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *service) {
+		s.startAll()
+		connect(t.Context(), t, s.at("1")).Close() // waits until replica 1 serves
+		var stopping sync.WaitGroup
+		defer stopping.Wait()
+		pump(t.Context(), t, connect(t.Context(), t, s.at("1", "2")), 500, 3000, func(n uint64) {
+			if n == 1234 {
+				stopping.Go(func() { s.host(1).Replica.Close() })
+			}
+		})
+	})
+}
+
 // The batches of a dead connection arrive before, between and after the repeated ones.
 func TestConnectionsBreakAgainAndAgain(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *service) {
