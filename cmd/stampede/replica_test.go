@@ -157,6 +157,9 @@ func TestReplicaOverride(t *testing.T) {
 	b.Close()
 	b = ds[1].openReplica(t, filepath.Join(dir, "new"))
 	count(t, b, "3")
+	wantParts(t, ds[1].prints(t, "replica", "status", "kv"), "since an override 1 is the only voter", "stampede replica voters kv ID...")
+	ds[1].prints(t, "replica", "voters", "kv", "1", "--timeout", "5m")
+	wantParts(t, ds[1].prints(t, "replica", "status", "kv"), "state    ready\n")
 	if voters := ds[0].prints(t, "replica", "voters", "kv", "1", "2", "--timeout", "5m"); voters != "voters: 1 2\n" {
 		t.Errorf("%q", voters)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"testing"
+	"time"
 
 	"stampede/evs"
 	"stampede/evs/replica"
@@ -23,8 +24,13 @@ func TestOneMoreFailure(t *testing.T) {
 		}, "epoch    3\nstorage  disk at 1 3; memory at 2\n\n"},
 		{"one has had callers", func(all []replica.Status) []replica.Status {
 			all[1].AnswerP50, all[1].AnswerP99, all[1].AnswerP999 = 2e5, 3e6, 4e7
+			all[1].AnswerWindow = 42 * time.Second
 			return all
-		}, "ready\n\nanswers at 2: p50 200µs, p99 3ms, p99.9 40ms\n"},
+		}, "ready\n\nanswers at 2 in the last 42 s: p50 200µs, p99 3ms, p99.9 40ms\n"},
+		{"one of release 0.20.0 has had callers", func(all []replica.Status) []replica.Status {
+			all[1].AnswerP999 = 4e7
+			return all
+		}, "answers at 2 since its start: "},
 		{"a switch is held back", func(all []replica.Status) []replica.Status {
 			all[0].MaxVersion, all[0].HeldBackBy = 1, ids[2:]
 			all[1].MaxVersion, all[1].HeldBackBy = 1, ids[2:]

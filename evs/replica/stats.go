@@ -14,7 +14,7 @@ import (
 	"stampede/perf"
 )
 
-// Stats are the present figures of a replica, for monitoring. They count from the start of the replica.
+// Stats are the present figures of a replica, for monitoring. Other than Status, they count from the start of the replica.
 type Stats struct {
 	Status
 	Commands uint64 // commands that have got a result here: of Do, DoAs, NewClient and StopAll, and of outside clients
@@ -107,6 +107,8 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(len(s.Voters)) }},
 	{"stampede_replica_up_to_date_voters", "Voters that have everything on disk, other than the entries of the last seconds.",
 		func(s *Stats) float64 { return float64(len(s.UpToDate)) }},
+	{"stampede_replica_overridden", "1 while this replica is the only voter because of an override, otherwise 0.",
+		func(s *Stats) float64 { return oneIf(s.Overridden) }},
 	{"stampede_replica_differing_voters", "Voters with other results or another state, while no majority agrees.",
 		func(s *Stats) float64 { return float64(len(s.DiffersFrom)) }},
 	{"stampede_replica_other_histories", "Other histories with the name of this service that this replica hears.",
@@ -155,16 +157,26 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(s.LogBytes) }},
 }
 
+// bucketBounds are the upper limits of the histograms' buckets, in seconds. Each is at most 1.5 times the one before,
+// which limits the error of a percentile. Operators' queries name them, so none may be removed.
+var bucketBounds = []float64{
+	10e-6, 15e-6, 20e-6, 30e-6, 40e-6, 50e-6, 70e-6,
+	100e-6, 150e-6, 200e-6, 300e-6, 400e-6, 500e-6, 700e-6,
+	0.001, 0.0015, 0.002, 0.003, 0.004, 0.005, 0.007,
+	0.01, 0.015, 0.02, 0.03, 0.04, 0.05, 0.07,
+	0.1, 0.15, 0.2, 0.3, 0.4, 0.5, 0.7,
+	1, 1.5, 2, 3, 4, 5, 7,
+	10,
+}
+
 // histograms are the durations that WriteMetrics writes.
 var histograms = []struct {
 	name, help string
-	bounds     []float64 // upper limits of the histogram's buckets, in seconds
 	times      func(*Replica) *perf.Histogram
 }{
 	{"stampede_replica_write_duration_seconds", "How long writes of the log to disk took, with their fsync.",
-		[]float64{0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1, 3, 10}, func(r *Replica) *perf.Histogram { return r.disk.writeTimes() }},
+		func(r *Replica) *perf.Histogram { return r.disk.writeTimes() }},
 	{"stampede_replica_answer_duration_seconds", "How long commands of callers at this replica took, from the call to the result.",
-		[]float64{10e-6, 20e-6, 50e-6, 100e-6, 200e-6, 500e-6, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10},
 		func(r *Replica) *perf.Histogram { return r.driver.answerTimes() }},
 }
 
@@ -206,7 +218,7 @@ func WriteMetrics(w io.Writer, replicas ...*Replica) error {
 		p.Histogram(h.name, h.help)
 		for _, r := range replicas {
 			times := h.times(r)
-			for _, b := range h.bounds {
+			for _, b := range bucketBounds {
 				p.Sample("_bucket", float64(times.AtMost(int64(math.Round(b*1e9)))), r.labels("le", fmt.Sprint(b))...)
 			}
 			p.Sample("_bucket", float64(times.Count()), r.labels("le", "+Inf")...)

@@ -11,6 +11,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
 )
 
 // The figures count what callers have done, and tell which voters are up to date.
@@ -78,16 +79,62 @@ func TestAnswersAreMeasured(t *testing.T) {
 			}
 		}
 		s := r.Stats()
-		if s.AnswerP50.Round(time.Second) != time.Second || s.AnswerP99 >= 2*time.Second || s.AnswerP999 < 20*time.Second || s.AnswerTime.P999 != uint64(s.AnswerP999) {
+		if a := s.AnswerTime; time.Duration(a.P50).Round(time.Second) != time.Second || a.P99 >= 2e9 || a.P999 < 20e9 {
 			t.Errorf("%+v", s)
 		}
 		var page bytes.Buffer
 		if err := replica.WriteMetrics(&page, r); err != nil {
 			t.Fatal(err)
 		}
-		for bound, n := range map[string]int{"0.5": 0, "2": 199, "+Inf": 200} {
+		for bound, n := range map[string]int{"0.5": 0, "1.5": 199, "2": 199, "+Inf": 200} {
 			if line := fmt.Sprintf("answer_duration_seconds_bucket{service=\"counters\",processor=\"1\",le=%q} %d\n", bound, n); !strings.Contains(page.String(), line) {
 				t.Errorf("no %s in\n%s", line, &page)
+			}
+		}
+	})
+}
+
+func TestStatusForgetsASlowAnswerWithinAMinute(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		m := wrong{counters{}, func(command []byte) []byte { time.Sleep(time.Duration(len(command)) * time.Second); return nil }}
+		r, err := replica.Open(t.Context(), c.Handle(1), m, replica.Options{Name: "counters", InMemory: true, Voters: []evs.ProcessorID{1}})
+		testenv.Must(t, err)
+		defer r.Close()
+		take := func(seconds int) replica.Status {
+			_, err := r.Do(t.Context(), make([]byte, seconds))
+			testenv.Must(t, err)
+			return r.Status()
+		}
+		take(3)
+		for age := 1; age <= 70; age++ {
+			s := take(1)
+			isSlow := s.AnswerP99 >= 3*time.Second
+			if age < 30 && !isSlow || age > 61 && (isSlow || s.AnswerWindow < 30*time.Second) || s.AnswerWindow > 62*time.Second || s.AnswerP50 < time.Second {
+				t.Fatalf("after %d s, p50 is %v and p99 is %v over %v", age, s.AnswerP50, s.AnswerP99, s.AnswerWindow)
+			}
+		}
+		time.Sleep(62 * time.Second)
+		if s := r.Stats(); s.AnswerP99 != 0 || s.AnswerWindow != 0 || s.AnswerTime.Max < 3e9 {
+			t.Errorf("after an idle minute: %+v", s)
+		}
+	})
+}
+
+// Queries name the bounds of buckets, and those of release 0.20.0 are among them.
+func TestHistogramsKeepTheirBounds(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		r := openAt(t, c, 1, replica.Options{Voters: []evs.ProcessorID{1}, Dir: t.TempDir()})
+		defer r.Close()
+		var page strings.Builder
+		testenv.Must(t, replica.WriteMetrics(&page, r))
+		for name, bounds := range map[string]string{
+			"write":  "2e-05 0.0001 0.001 0.003 0.01 0.03 0.1 0.3 1 3 10",
+			"answer": "1e-05 2e-05 5e-05 0.0001 0.0002 0.0005 0.001 0.002 0.005 0.01 0.02 0.05 0.1 0.2 0.5 1 2 3 5 10",
+		} {
+			for bound := range strings.FieldsSeq(bounds) {
+				if series := fmt.Sprintf(`%s_duration_seconds_bucket{service="counters",processor="1",le=%q}`, name, bound); !strings.Contains(page.String(), series) {
+					t.Errorf("no %s", series)
+				}
 			}
 		}
 	})

@@ -47,6 +47,9 @@ func (r *Replica) ChangeVoters(ctx context.Context, add, remove []evs.ProcessorI
 	if change.Err != nil {
 		return fmt.Errorf("replica: %w", change.Err)
 	}
+	if err := r.store.overridden.clear(); err != nil {
+		return fmt.Errorf("replica: the voters are set, but the directory still tells of an override: %w", err)
+	}
 	return nil
 }
 

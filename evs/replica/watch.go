@@ -35,6 +35,9 @@ func (r *Replica) watch() {
 		r.machine.snapshotAfterSwitch(&plan, &sample, ready)
 		s := r.Status()
 		r.machine.tickKeeper(&s)
+		if !isSoleVoter(&s) {
+			r.store.overridden.clear() // If this fails, it is repeated in a second.
+		}
 		if hung := s.DiskSeconds >= diskHangSeconds; hung != hangs {
 			if hangs = hung; hung {
 				log.Warn("the disk does not finish a write; the service goes on as long as a majority of the voters has disks that write", "seconds", s.DiskSeconds)

@@ -81,6 +81,9 @@ func Override(path, service string, processor uint32, random uint64) error {
 	}
 	w, err := replication.Override(&stored, []uint32{processor}, random)
 	if err == nil {
+		err = j.markOverridden()
+	}
+	if err == nil {
 		err = j.Write([]replication.Write{w})
 	}
 	return cmp.Or(err, j.Close())
