@@ -5,7 +5,7 @@ import "stampede/bench/internal/worker"
 // rawEngine is UDP sockets without the ordering protocol.
 func rawEngine() *engine {
 	return &engine{
-		name: "raw", baseline: true, unencrypted: true, timedUntil: "its acknowledgement by all hosts", subject: worker.Sockets,
+		name: "raw", baseline: true, oneSize: true, unencrypted: true, timedUntil: "its acknowledgement by all hosts", subject: worker.Sockets,
 		lacks: lackedByOthers.and("kill", cannotSurvive).and("links", hasOneLink).
 			and("loss", "it repairs slowly, since it is meant for networks without loss"),
 		validate: func(s *Scenario, refuse refuseFlag) {

@@ -155,8 +155,11 @@ func (t *runTable) beginBrief(s *Scenario, runs []Scenario, e Environment) {
 	if s.Senders < s.Hosts {
 		senders = fmt.Sprint(s.Senders)
 	}
-	writeWrapped(t.w, "", fmt.Sprintf("Stampede %s: %s %s, %s sending",
-		e.Version, listed(runs, "hosts", s.Hosts), hosts, listed(runs, "senders", senders)))
+	sending := listed(runs, "senders", senders) + " sending"
+	if s.hasGateway() {
+		sending = "and a further one with an outside client, the gateway"
+	}
+	writeWrapped(t.w, "", fmt.Sprintf("Stampede %s: %s %s, %s", e.Version, listed(runs, "hosts", s.Hosts), hosts, sending))
 	writeConditions(t.w, s, runs)
 	var length time.Duration
 	floods := 0

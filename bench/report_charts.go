@@ -175,7 +175,7 @@ func (t *tailTable) chart() webpage.Chart {
 		percentile, c.Limit = highest.percentile, highest.us
 		c.Text = "the bound is that for the " + highest.name()
 	}
-	hosts, sizes := filter(t.tails, func(t tail) bool { return t.isHost() }), filter(t.tails, func(t tail) bool { return !t.isHost() })
+	hosts, sizes := hostsOf(t.tails), filter(t.tails, func(t tail) bool { return !t.isHost() })
 	if room := max(1, webpage.MaxLines-len(sizes)); len(hosts) > room {
 		slices.SortStableFunc(hosts, func(a, b tail) int { return cmp.Compare(b.at(percentile), a.at(percentile)) })
 		hosts = hosts[:room]

@@ -78,9 +78,11 @@ func histogramLog(rounds []*Result) ([]byte, error) {
 		all := worker.NewHistogram()
 		interval := []*hdrhistogram.Histogram{all}
 		for _, t := range tails([]*Result{r}) {
-			if t.isHost() {
+			if t.isHost() && !t.applied {
 				all.Merge(t.ns)
-				t.ns.SetTag("host-" + notInTag.ReplaceAllString(strings.TrimPrefix(t.name, "host "), "_"))
+			}
+			if t.isHost() {
+				t.ns.SetTag("host-" + notInTag.ReplaceAllString(strings.TrimPrefix(r.host(t.host).label(), "host "), "_"))
 			} else {
 				t.ns.SetTag(fmt.Sprint("size-", t.size))
 			}

@@ -21,18 +21,29 @@ type tailTable struct {
 	title  string
 	rounds []*Result
 	tails  []tail
+	lossy  []int // hosts whose missed datagrams fail the objective
 }
 
 // tailTables yields a table for each run for which wanted is true in some round. It makes one at a time, because the
 // histogram of each row takes 270 kB.
 func tailTables(results []Result, wanted func(*Result) bool) iter.Seq[tailTable] {
 	return func(yield func(tailTable) bool) {
+		var lossy []int
+		if loss := findLoss(results); loss.isSevere() {
+			lossy = loss.receivers
+		}
 		for _, rounds := range groupBy(pointers(results), (*Result).subject) {
 			if !slices.ContainsFunc(rounds, wanted) {
 				continue
 			}
-			all := tails(rounds)
-			if all != nil && !yield(tailTable{title: rounds[0].title(), rounds: filter(rounds, (*Result).carried), tails: all}) {
+			// The latency of a round that has not carried its rate only grows with its duration. But if no round has, it
+			// still shows which host has fallen behind.
+			shown := filter(rounds, (*Result).carried)
+			if len(shown) == 0 && rounds[0].hasOwnTails() {
+				shown = filter(rounds, func(r *Result) bool { return r.Wrong() == nil })
+			}
+			all := tails(shown)
+			if all != nil && !yield(tailTable{title: rounds[0].title(), rounds: shown, tails: all, lossy: lossy}) {
 				return
 			}
 		}
@@ -46,6 +57,9 @@ func (r *Result) hasOwnTails() bool {
 
 func (t *tailTable) about() string {
 	text := "Deliveries at each host"
+	if t.rounds[0].engine().service {
+		text = "Answers at each host"
+	}
 	if t.rounds[0].Mix != "" {
 		text += " and of each size"
 	}
@@ -55,6 +69,12 @@ func (t *tailTable) about() string {
 	if uncertainty := clockUncertainty(t.rounds); uncertainty > 0 {
 		text += ", ±" + span(uncertainty)
 	}
+	if slices.ContainsFunc(t.tails, func(own tail) bool { return own.applied }) {
+		text += "; a replica without callers is timed until it applies a command"
+	}
+	if t.rounds[0].RateNotReached {
+		text += "; the rate was not reached, so the times grow with --duration"
+	}
 	return text + `; "missed" is the share of the datagrams for which a host had to ask again`
 }
 
@@ -62,27 +82,32 @@ var tailHead = []string{"", "p50", "p99", "p99.9", "longest", "timed", "missed"}
 
 // rows returns the cells below tailHead. Those that miss the objective are shaded.
 func (t *tailTable) rows() (rows [][]webpage.Cell) {
-	missed := map[int]string{}
+	missed := map[int]webpage.Cell{}
 	for _, h := range datagramsOfHosts(t.rounds) {
 		if h.Datagrams.Received > 0 {
-			missed[h.Host] = percent(h.Datagrams.missedShare())
+			fails := slices.Contains(t.lossy, h.Host) && h.Datagrams.Missed >= minLost
+			missed[h.Host] = judgedCell(percent(h.Datagrams.missedShare()), fails)
 		}
 	}
-	bounds := t.rounds[0].Objective.bounds()
+	bounds, uncertainty := t.rounds[0].Objective.bounds(), clockUncertainty(t.rounds)
 	for _, own := range t.tails {
 		cells := []webpage.Cell{{Text: own.name}}
 		for _, percentile := range tailPercentiles {
-			us := own.at(percentile)
-			cell := webpage.Cell{Text: spanOrDash(us)}
-			if slices.ContainsFunc(bounds, func(b bound) bool { return b.percentile == percentile && us > b.us }) {
-				cell.Shade, cell.Bad = verdictShade, true
-			}
-			cells = append(cells, cell)
+			fails := slices.ContainsFunc(bounds, func(b bound) bool { return b.percentile == percentile && own.exceeds(b, uncertainty) })
+			cells = append(cells, judgedCell(spanOrDash(own.at(percentile)), fails))
 		}
-		rest := []string{spanOrDash(float64(own.ns.Max()) / 1e3), grouped(float64(own.messages)), missed[own.host]}
-		rows = append(rows, append(cells, pageCells(rest)...))
+		rest := []string{spanOrDash(float64(own.ns.Max()) / 1e3), grouped(float64(own.messages))}
+		cells = append(cells, pageCells(rest)...)
+		rows = append(rows, append(cells, missed[own.host]))
 	}
 	return rows
+}
+
+func judgedCell(text string, fails bool) webpage.Cell {
+	if fails {
+		return webpage.Cell{Text: text, Shade: verdictShade, Bad: true}
+	}
+	return webpage.Cell{Text: text}
 }
 
 func spanOrDash(us float64) string {

@@ -43,7 +43,7 @@ func (r *Result) slower(percentile func(*Latency) float64) float64 {
 
 // offered returns the messages/s that each host should deliver, from the senders that survive.
 func (s *Scenario) offered() float64 {
-	if s.Kill == killSequencer {
+	if s.Kill == killSequencer && !s.hasGateway() {
 		return s.Rate * float64(s.Senders-1)
 	}
 	return s.Rate * float64(s.Senders)
@@ -154,6 +154,9 @@ func (r *Result) pausesExplainTail() bool {
 	return !r.RateNotReached && p99 > 3*r.slower((*Latency).p50) && coveredMS/1e3 >= r.DurationS/200 && !r.hasLostDatagrams()
 }
 
+// starvedPercent is the share of the time from which a host that could not run is named.
+const starvedPercent = 20
+
 // addStarved names the hosts that lacked far more CPU time than most, which the average of all would hide.
 func (r *Result) addStarved() {
 	if r.engine().hasServer { // A worker without callers is idle, however busy its server is.
@@ -165,7 +168,7 @@ func (r *Result) addStarved() {
 	}
 	usual := slices.Sorted(slices.Values(lacked))[(len(lacked)-1)/2]
 	for i, percent := range lacked {
-		if percent >= max(20, 3*usual) {
+		if percent >= max(starvedPercent, outlierFactor*usual) {
 			r.LackedCPU = fmt.Sprintf("%s; %s could not run for %.0f %% of the time",
 				cmp.Or(r.LackedCPU, "lacked CPU time"), r.PerHost[i].label(), percent)
 		}

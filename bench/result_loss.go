@@ -53,8 +53,9 @@ const minLost = 10
 
 // datagramLoss is what findLoss has found. It is the zero value if the network is healthy.
 type datagramLoss struct {
-	text  string // names the hosts
-	share float64
+	text      string // names the hosts
+	share     float64
+	receivers []int // hosts whose missed datagrams show the loss
 }
 
 func (l datagramLoss) isSevere() bool { return l.share >= severeLoss }
@@ -125,7 +126,11 @@ func blameLoss(hosts []HostResult, limit float64) datagramLoss {
 	if others != nil {
 		text += "; datagrams are also lost at " + firstFew(others)
 	}
-	return datagramLoss{text, worst.Datagrams.missedShare()}
+	loss := datagramLoss{text: text, share: worst.Datagrams.missedShare()}
+	for _, h := range lossy {
+		loss.receivers = append(loss.receivers, h.Host)
+	}
+	return loss
 }
 
 // blameSender names a host whose datagrams get lost on their way out: it makes most retransmissions, and all other
@@ -136,10 +141,12 @@ func blameSender(hosts []HostResult) datagramLoss {
 	}
 	sender := slices.MaxFunc(hosts, func(a, b HostResult) int { return cmp.Compare(a.Datagrams.Retransmitted, b.Datagrams.Retransmitted) })
 	var others Datagrams
+	var receivers []int
 	fewestMissed := uint64(math.MaxUint64)
 	for _, h := range hosts {
 		if h.Host != sender.Host {
 			others.add(h.Datagrams)
+			receivers = append(receivers, h.Host)
 			fewestMissed = min(fewestMissed, h.Datagrams.Missed)
 		}
 	}
@@ -153,7 +160,7 @@ func blameSender(hosts []HostResult) datagramLoss {
 	if others.Sent == 0 || own.Retransmitted < 5*others.Retransmitted {
 		text += ", unless all other hosts lose what is sent to them"
 	}
-	return datagramLoss{text, share}
+	return datagramLoss{text: text, share: share, receivers: receivers}
 }
 
 // hasLostDatagrams reports whether losses, even deliberate ones, were frequent enough to shape the tail of a run.

@@ -81,7 +81,12 @@ func judge(results []Result) judgement {
 		return judgement{}
 	}
 	var met, missed []string
-	add := func(run, finding string, ok bool) {
+	add := func(run string, rounds []*Result, finding string, ok bool) {
+		// A sync in memory says nothing about the disk that the service will wait for.
+		if i := slices.IndexFunc(rounds, func(r *Result) bool { return r.memoryNote() != "" }); i >= 0 {
+			finding = rounds[i].memoryNote() + ". In memory, " + finding
+			ok = false
+		}
 		line := fmt.Sprintf("%s: %s.", run, finding)
 		if ok {
 			met = append(met, line)
@@ -92,11 +97,11 @@ func judge(results []Result) judgement {
 	single := filter(pointers(judged), func(r *Result) bool { return r.P99BoundUS == 0 })
 	for _, rounds := range groupBy(single, (*Result).subject) {
 		finding, ok := judgeRounds(rounds)
-		add(rounds[0].describeLoad(), finding, ok)
+		add(rounds[0].describeLoad(), rounds, finding, ok)
 	}
 	for _, s := range sweeps(judged) {
 		finding, ok := s.judge()
-		add(s[0].seriesLabel(), finding, ok)
+		add(s[0].seriesLabel(), s, finding, ok)
 	}
 	if missed == nil && hasWrongRun(results) { // It is a flood, or another rate of a sweep.
 		missed = append(missed, "Not all runs of Stampede were right.")
@@ -134,50 +139,65 @@ func judgeRounds(rounds []*Result) (finding string, ok bool) {
 	if wrong := filter(rounds, func(r *Result) bool { return r.Wrong() != nil }); len(wrong) > 0 {
 		return fmt.Sprintf("%d of %d rounds failed or were wrong", len(wrong), len(rounds)), false
 	}
-	if n := missedRates(rounds); n > 0 {
-		slowest := slices.MinFunc(rounds, func(a, b *Result) int { return cmp.Compare(a.DeliveredPerS, b.DeliveredPerS) })
-		return fmt.Sprintf("%s, in %d of %d rounds", slowest.rateNote(), n, len(rounds)), false
+	if behind := filter(rounds, func(r *Result) bool { return r.RateNotReached }); len(behind) > 0 {
+		slowest := slices.MinFunc(behind, func(a, b *Result) int { return cmp.Compare(a.DeliveredPerS, b.DeliveredPerS) })
+		finding = fmt.Sprintf("%s, in %d of %d rounds%s", slowest.rateNote(), len(behind), len(rounds), slowest.limitNote())
+		median := bound{percentile: 50} // A queue that grows delays most messages.
+		return finding + blame(behind, tails(behind), median), false
 	}
 	all := tails(rounds)
-	if all == nil {
+	if !slices.ContainsFunc(all, func(t tail) bool { return !t.applied }) {
 		return "no message was timed", false
 	}
 	var met, missed []string
+	culprit := ""
 	for _, b := range rounds[0].Objective.bounds() {
-		if finding, ok := b.judge(all, clockUncertainty(rounds)); ok {
+		if finding, ok := b.judge(all, rounds); ok {
 			met = append(met, finding)
 		} else {
 			missed = append(missed, finding)
+			culprit = cmp.Or(culprit, blame(rounds, all, b))
 		}
 	}
-	return strings.Join(append(missed, met...), "; "), missed == nil
+	return strings.Join(append(missed, met...), "; ") + culprit, missed == nil
 }
 
-// judge compares the tails of a run with b. A bound that the measurement cannot confirm is not met.
-func (b bound) judge(all []tail, uncertainty float64) (finding string, ok bool) {
-	at := func(t tail) float64 { return t.at(b.percentile) }
-	all = slices.SortedStableFunc(slices.Values(all), func(x, y tail) int { return cmp.Compare(at(y), at(x)) })
-	worst, fewest := all[0], slices.MinFunc(all, func(x, y tail) int { return cmp.Compare(x.messages, y.messages) })
+// places says at which hosts and for which sizes b is exceeded, or returns "". The tails are sorted, the longest first.
+func (b bound) places(all []tail, uncertainty float64) string {
 	var atHosts, forSizes, places []string
-	for _, t := range filter(all, func(t tail) bool { return at(t) > b.us }) {
-		if text := fmt.Sprintf("%s (%s)", t.name, span(at(t))); t.isHost() {
+	for _, t := range filter(all, func(t tail) bool { return t.exceeds(b, uncertainty) }) {
+		if text := fmt.Sprintf("%s (%s)", t.name, span(t.at(b.percentile))); t.isHost() {
 			atHosts = append(atHosts, text)
 		} else {
 			forSizes = append(forSizes, text)
 		}
 	}
-	if atHosts != nil {
+	switch hosts := hostsOf(all); {
+	case len(hosts) > 1 && len(atHosts) == len(hosts):
+		places = append(places, fmt.Sprintf("at every host (%s to %s)", span(hosts[len(hosts)-1].at(b.percentile)), span(hosts[0].at(b.percentile))))
+	case atHosts != nil:
 		places = append(places, "at "+firstFew(atHosts))
 	}
 	if forSizes != nil {
 		places = append(places, "for "+firstFew(forSizes))
 	}
+	return strings.Join(places, ", and ")
+}
+
+// judge compares the tails of a run with b. A bound that the measurement cannot confirm is not met.
+func (b bound) judge(all []tail, rounds []*Result) (finding string, ok bool) {
+	at := func(t tail) float64 { return t.at(b.percentile) }
+	all = slices.SortedStableFunc(slices.Values(all), func(x, y tail) int { return cmp.Compare(at(y), at(x)) })
+	uncertainty := clockUncertainty(rounds)
+	places := b.places(all, uncertainty)
+	all = filter(all, func(t tail) bool { return !t.applied })
+	worst, fewest := all[0], slices.MinFunc(all, func(x, y tail) int { return cmp.Compare(x.messages, y.messages) })
 	switch {
-	case places != nil:
-		return fmt.Sprintf("the %s exceeds %s %s", b.name(), span(b.us), strings.Join(places, ", and ")), false
+	case places != "":
+		return fmt.Sprintf("the %s exceeds %s %s", b.name(), span(b.us), places), false
 	case at(fewest) == 0:
 		return fmt.Sprintf("%s has only %d timed messages, too few for a %s: raise --duration or --repeat", fewest.name, fewest.messages, b.name()), false
-	case at(worst)+uncertainty > b.us:
+	case rounds[0].timesOthers() && at(worst)+uncertainty > b.us:
 		return fmt.Sprintf("the %s of %s may exceed %s, because the clocks are uncertain by %s: start bench nearer to the machines",
 			b.name(), span(at(worst)), span(b.us), span(uncertainty)), false
 	}

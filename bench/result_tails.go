@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
@@ -14,7 +15,7 @@ import (
 // SizeResult is the part of one size of a mix.
 type SizeResult struct {
 	Size      int      `json:"size"`
-	LatencyUS *Latency `json:"latency_us"` // latency of its deliveries at all hosts; null if none was timed
+	LatencyUS *Latency `json:"latency_us"` // latency of its deliveries at all hosts, or of a service's answers; null if none was timed
 }
 
 // distribution is quantiles with the histogram.
@@ -64,6 +65,9 @@ type tail struct {
 	name     string // name of the host or the size
 	ns       *hdrhistogram.Histogram
 	messages int64 // number of different messages among the deliveries
+
+	// applied is set for a replica without callers, whose latency ends when it applies a command.
+	applied bool
 }
 
 // at returns a percentile in µs, or 0 if the messages are too few for it.
@@ -76,10 +80,19 @@ func (t *tail) at(percentile float64) float64 {
 
 func (t *tail) isHost() bool { return t.host > 0 }
 
-// tails returns the tail of each host that times deliveries, and then that of each size of a mix. It leaves out the rounds
-// that have not carried their rate, because the latency of those only grows with their duration.
+func hostsOf(all []tail) []tail { return filter(all, func(t tail) bool { return t.isHost() }) }
+
+// exceeds reports whether t misses a bound. The objective of a service is about its answers, which need no second clock.
+// So the uncertainty of the clocks, in µs, counts in favour of a replica that only applies commands.
+func (t *tail) exceeds(b bound, uncertainty float64) bool {
+	if t.applied {
+		return t.at(b.percentile)-uncertainty > b.us
+	}
+	return t.at(b.percentile) > b.us
+}
+
+// tails returns the tail of each host that times deliveries, and then that of each size of a mix.
 func tails(rounds []*Result) (all []tail) {
-	rounds = filter(rounds, (*Result).carried)
 	if len(rounds) == 0 {
 		return nil
 	}
@@ -91,15 +104,31 @@ func tails(rounds []*Result) (all []tail) {
 	for _, host := range first.PerHost {
 		ns := pool(rounds, func(r *Result) *Latency { return r.host(host.Host).LatencyUS })
 		if n := ns.TotalCount(); n > 0 {
-			all = append(all, tail{host: host.Host, name: host.label(), ns: ns, messages: n / programs})
+			all = append(all, tail{host: host.Host, name: first.nameOf(host), ns: ns, messages: n / programs, applied: first.lacksCallers(host.Host)})
 		}
 	}
 	receivers := programs * int64(max(1, len(all)))
+	if first.engine().service { // Only its caller times a command.
+		receivers = 1
+	}
 	for _, size := range first.PerSize {
 		ns := pool(rounds, func(r *Result) *Latency { return r.size(size.Size).LatencyUS })
 		all = append(all, tail{size: size.Size, name: fmt.Sprint(size.Size, " B"), ns: ns, messages: ns.TotalCount() / receivers})
 	}
 	return all
+}
+
+// nameOf names a host in a list of all hosts.
+func (r *Result) nameOf(h HostResult) string {
+	if h.Host > r.Hosts {
+		return strings.TrimSpace("gateway " + h.Name)
+	}
+	return h.label()
+}
+
+// lacksCallers reports whether a host is a replica that gives no commands.
+func (s *Scenario) lacksCallers(host int) bool {
+	return s.engine().service && host <= s.Hosts && (s.hasGateway() || host > s.Senders)
 }
 
 // host returns the part of a host, which is empty if the host has none.
@@ -125,7 +154,7 @@ func (r *Result) size(bytes int) SizeResult {
 // clockUncertainty returns by how many µs the tails of these rounds may be wrong.
 func clockUncertainty(rounds []*Result) float64 {
 	_, _, most := spread(rounds, func(r *Result) float64 {
-		if !r.timesOthers() {
+		if !r.timesOthers() && !r.lacksCallers(r.Hosts) {
 			return math.NaN()
 		}
 		return r.ClockUncertaintyUS

@@ -33,10 +33,13 @@ func (p *progress) show(s *Scenario, seconds, rate float64) {
 		return
 	}
 	figures := fmt.Sprintf(" %s %s: %.1f/%.1f s, %s messages/s, %.0f MB/s",
-		bytesOf(s), s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
+		briefSize(s), s.Guarantee, seconds, (s.Warmup + s.Duration).Seconds(), grouped(rate), rate*float64(s.Size)/1e6)
 	name := s.Name
 	if len(name)+len(figures) > 79 {
 		name, _, _ = strings.Cut(name, ",") // Half of a setting would read like a part of the figures.
 	}
-	p.Say(fmt.Sprintf("%.*s", max(0, 79-len(figures)), name) + figures)
+	for name != "" && len(name)+len(figures) > 79 { // Half of a number would read like another number.
+		name = name[:max(0, strings.LastIndexByte(name, ' '))]
+	}
+	p.Say(name + figures)
 }

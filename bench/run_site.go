@@ -86,8 +86,9 @@ func (x *site) file(host int, path string) (there string, err error) {
 	return path, nil
 }
 
-// directories gives each host an empty directory for its data. remove removes them.
-func (x *site) directories(all []worker.Assignment) (remove func(), err error) {
+// directories gives each host an empty directory for its data, below parent or else among its temporary files.
+// remove removes them.
+func (x *site) directories(parent string, all []worker.Assignment) (remove func(), err error) {
 	remove = func() {
 		for i := range all {
 			switch {
@@ -102,12 +103,12 @@ func (x *site) directories(all []worker.Assignment) (remove func(), err error) {
 	const prefix = "stampede-bench-"
 	for i := range all {
 		if x.machines == nil {
-			all[i].Directory, err = os.MkdirTemp("", prefix)
+			all[i].Directory, err = os.MkdirTemp(parent, prefix)
 		} else {
-			all[i].Directory, err = x.machines[i].Directory(prefix)
+			all[i].Directory, err = x.machines[i].Directory(parent, prefix)
 		}
 		if err != nil {
-			return remove, err
+			return remove, fmt.Errorf("%s has no directory for its data: %w; choose one with --dir", x.name(i+1), err)
 		}
 	}
 	return remove, nil

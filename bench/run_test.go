@@ -498,8 +498,23 @@ func TestProgressFitsATerminal(t *testing.T) {
 	s.Name = "flood senders=1 clients=8 hosts=4 join=1000"
 	var line bytes.Buffer
 	newProgress(&line, true).show(&s, 1, 1e6)
-	if text := strings.TrimPrefix(line.String(), "\r\x1b[K"); len(text) != 79 || !strings.HasPrefix(text, "flood senders=1 ") || !strings.HasSuffix(text, " MB/s") {
+	if text := strings.TrimPrefix(line.String(), "\r\x1b[K"); len(text) > 79 || !strings.HasPrefix(text, "flood senders=1 ") || !strings.HasSuffix(text, " MB/s") {
 		t.Errorf("%d characters: %s", len(text), text)
+	}
+}
+
+func TestProgressCutsNoNumber(t *testing.T) {
+	s := mixedWith(t, "rate=500")
+	for _, name := range []string{"latency 500/s", "latency 500/s stream of 12345 crash-notice=true"} {
+		for rate := 1.; rate < 1e9; rate *= 10 {
+			s.Name = name
+			var line bytes.Buffer
+			newProgress(&line, true).show(&s, 1, rate)
+			shown, _, _ := strings.Cut(strings.TrimPrefix(line.String(), "\r\x1b[K"), " mix ")
+			if !strings.HasPrefix(shown, "latency 500/s") || !strings.HasPrefix(name+" ", shown+" ") {
+				t.Errorf("%q is shown as %q", name, shown)
+			}
+		}
 	}
 }
 

@@ -89,7 +89,7 @@ func (s *Scenario) validateMix(refuse func(bool, string, ...any)) {
 	err := s.setMix(text)
 	refuse(err != nil, "size %s: %v", text, err)
 	e := s.engine()
-	refuse(e.service || e.baseline, "size %s with engine %s: it is measured with one size at a time", text, s.Engine)
+	refuse(e.oneSize, "size %s with engine %s: it is measured with one size at a time", text, s.Engine)
 	refuse(s.Echo, "size %s with echo: requests and answers have one size; use --rate", text)
 }
 

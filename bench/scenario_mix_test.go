@@ -45,7 +45,7 @@ func FuzzMix(f *testing.F) {
 }
 
 func TestMixIsRefusedWhereOnlyOneSizeWouldBeSent(t *testing.T) {
-	for _, line := range []string{"engine=raw", "engine=replica", "echo=true hosts=2 senders=2 rate=100"} {
+	for _, line := range []string{"engine=raw", "engine=roundtrip", "engine=raft-packed", "echo=true hosts=2 senders=2 rate=100"} {
 		s := shortWith(t, line)
 		s.Mix = "200:9,8000:1"
 		if err := s.Validate(); err == nil || !strings.HasPrefix(err.Error(), "size 200:9,8000:1 with") {
@@ -55,12 +55,12 @@ func TestMixIsRefusedWhereOnlyOneSizeWouldBeSent(t *testing.T) {
 }
 
 func TestSuiteLoadSkipsTheRunsThatHaveNoGroupsOrMix(t *testing.T) {
-	for _, change := range []func(*Scenario){func(s *Scenario) { s.Groups = 8 }, func(s *Scenario) { s.setMix("200:9,8k:1") }} {
+	for want, change := range map[int]func(*Scenario){1: func(s *Scenario) { s.Groups = 8 }, 3: func(s *Scenario) { s.setMix("200:9,8k:1") }} {
 		plan := planOf(t, func(q *Request) {
 			q.Suites = []string{loadSuite}
 			change(&q.Base)
 		})
-		if len(plan.Runs) != 1 || plan.LeftOut != nil {
+		if len(plan.Runs) != want || plan.LeftOut != nil {
 			t.Errorf("%d runs, and %q", len(plan.Runs), plan.LeftOut)
 		}
 	}

@@ -20,7 +20,10 @@ func (s *Scenario) compileWorkload() worker.Workload {
 		Mix: s.mix(), OneHandle: s.OneHandle, Filler: fillers.of(s.Data), Guarantee: guarantees.of(s.Guarantee),
 		InParts: s.InParts, ZeroCopy: s.ZeroCopy, Echo: s.Echo, Probed: s.probed(), Idle: s.idle(),
 		Stream: s.Stream, Gateway: s.hasGateway(), InFlight: s.InFlight, Queries: s.Queries, StateMB: s.Join + s.State,
-		ReadPercent: s.Reads, CallTimeout: s.CallTimeout,
+		ReadPercent: s.Reads, CallTimeout: s.CallTimeout, OpenLoop: s.openLoop(),
+	}
+	if s.pacesGateway() {
+		w.InFlight = 0
 	}
 	switch s.via() {
 	case viaServe:

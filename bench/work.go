@@ -34,7 +34,7 @@ type Host struct {
 	Directory string       // directory in which this host's replica keeps its data
 	Cluster   string       // name that all hosts of this run share, and no other run has
 	Engine    string
-	Size      int                         // bytes of a command
+	Size      int                         // bytes of a command; their mean with a mix
 	Apply     func(command []byte) []byte // applies a command to the bench's state machine, which checks it; not used with etcd
 
 	// LeaderTimeout is set if host 1 will be killed: the time after which the others suspect it. They have callers then, too.

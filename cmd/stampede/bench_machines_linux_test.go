@@ -198,6 +198,22 @@ func TestBenchTestsTheNetworkFirst(t *testing.T) {
 	}
 }
 
+func TestBenchGivesTheLastMachineToAnOutsideClient(t *testing.T) {
+	testenv.NotShort(t)
+	t.Parallel()
+	_, names, arg := networkLab(t)
+	dir := t.TempDir()
+	arg = append(arg, strings.Join(names[:3], ","), "--program", program(t).Path,
+		"--engine", "replica", "--in-flight", "1", "--size", "200:9,8k:1", "--rate", "100", "--dir")
+	r := resultsOf(t, run(t, brief(append(arg, dir)...)...))[0]
+	if r.Hosts != 2 || r.PerHost[2].Name != names[2] || r.PerHost[2].Sent == 0 {
+		t.Errorf("%d replicas, and the hosts %+v", r.Hosts, r.PerHost)
+	}
+	if o := run(t, brief(append(arg, dir+"/missing")...)...); o.status != failed || !strings.Contains(o.stderr, "--dir") {
+		t.Errorf("with a missing directory: status %d: %s", o.status, o.stderr)
+	}
+}
+
 func TestBenchWarnsIfUnicastLeavesByAnotherNIC(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()

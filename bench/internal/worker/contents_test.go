@@ -28,11 +28,12 @@ func sentTogether(t *testing.T, s Plan, way string) (all []byte) {
 	for range 2 {
 		l := NewLoad(nil, a)
 		service := &recorder{}
-		c := newCallers(service, a, nil)
-		command := c.command(0, 0)
+		k := &caller{callers: newCallers(service, a, nil)}
+		k.buffer = k.newBuffer()
 		for ; l.sequence < uint64(400_000/s.Size); l.sequence++ {
 			if way == "commands" {
-				testenv.Must(t, c.write(t.Context(), 0, command, 0))
+				_, err := k.write(t.Context(), 0)
+				testenv.Must(t, err)
 			} else {
 				all = append(all, slices.Concat(l.nextMessage(0)...)...)
 			}

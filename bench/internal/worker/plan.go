@@ -40,8 +40,9 @@ type Workload struct {
 
 	// The rest concerns only replicated services.
 	Stream   bool // whether a caller gives commands without waiting for each
+	OpenLoop bool // whether further callers are started, so that each call is made when it is due
 	Gateway  bool // whether the commands come from a client outside the cluster
-	InFlight int  // commands that a stream or the gateway keeps unanswered; 0 = as many as a stream can
+	InFlight int  // commands that a stream or the gateway keeps unanswered; 0 = as many as it can
 	Queries  bool // whether the gateway sends queries instead of commands
 	StateMB  int  // size of the state before the run begins
 	Follower Follower

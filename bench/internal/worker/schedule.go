@@ -28,6 +28,9 @@ const MaxDrain = 10 * time.Minute
 // over reports whether a sender stops instead of sending the message that is due at slot.
 func (t *Schedule) over(slot, present int64) bool { return slot >= t.End || present >= t.End+t.Grace }
 
+// measures reports whether a message that was due at slot is timed.
+func (t *Schedule) measures(slot int64) bool { return slot >= t.Warm && slot < t.End }
+
 // isEmpty reports whether a client's first turn would come after the end, as when many clients share a low rate.
 func (t *Schedule) isEmpty() bool { return t.First >= t.End }
 

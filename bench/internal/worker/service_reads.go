@@ -58,10 +58,8 @@ func openOutsideCallers(a Assignment, client *outside.Client, o outside.Options)
 	if err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
-	// The replicas count a gateway's commands as those of host 1, so the callers act as if they were there.
-	a.Host = 1
 	a.Plan.Gateway = false
-	a.Plan.Clients = a.Plan.InFlight
+	a.Plan.Clients = max(1, a.Plan.InFlight)
 	return ServiceSystem(&outsideService{client: client, reader: r}, &a, nil), nil
 }
 

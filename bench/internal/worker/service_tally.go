@@ -7,6 +7,8 @@ import (
 	"math/bits"
 	"slices"
 	"sync"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
 // Tally is the state machine of a service. It counts the commands of each host, and keeps a hash that depends on their order.
@@ -17,6 +19,10 @@ type Tally struct {
 	alive []int    // numbers, from 1, of the hosts that submit commands and are not killed
 
 	ordered bool // whether the commands of each host must be applied in the order of their numbers
+	mix     Mix
+
+	schedule *Schedule               // nil unless commands are timed
+	latency  *hdrhistogram.Histogram // ns from the slot of a command until it is applied
 }
 
 // tallyState is what a snapshot has.
@@ -32,7 +38,7 @@ type tallyState struct {
 
 // NewTally returns an empty state.
 func NewTally(s *Plan) *Tally {
-	t := &Tally{ordered: s.Stream}
+	t := &Tally{ordered: s.Stream, mix: s.Mix}
 	for host := 1; host <= s.Senders; host++ {
 		if host != s.Killed || s.Gateway { // a gateway's commands count as those of host 1
 			t.alive = append(t.alive, host)
@@ -63,9 +69,33 @@ func (t *Tally) Apply(command []byte) []byte {
 	if h.Applied++; t.ordered && number != h.Applied {
 		s.Damaged++
 	}
+	if t.mix != nil && len(command) != t.mix.bytes(host, number) {
+		s.Damaged++
+	}
+	if slot := SlotOf(command); t.schedule != nil && t.schedule.measures(slot) {
+		t.latency.RecordValue(min(max(1, Now()-slot), MaxLatency)) // The clock of another machine may be ahead.
+	}
 	h.Sum += number * 0x6a09e667f3bcc909
 	s.Chain = (bits.RotateLeft64(s.Chain, 23) ^ v) * 0xa54ff53a5f1d36f1
 	return nil
+}
+
+// startTiming makes Apply time the commands that are due in the measured time.
+func (t *Tally) startTiming(schedule *Schedule) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.schedule = schedule
+	t.latency = NewHistogram()
+}
+
+// times returns the latencies that Apply has recorded.
+func (t *Tally) times() Bars {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.schedule == nil {
+		return nil
+	}
+	return BarsOf(t.latency)
 }
 
 // Snapshot implements replica.Machine.

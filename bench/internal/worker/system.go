@@ -25,7 +25,7 @@ func Open(ctx context.Context, a *Assignment) (*System, error) {
 	case a.MustBeFree != nil:
 		return openSocketCheck(a)
 	case a.IsStranger() && a.Plan.Gateway:
-		return openGateway(ctx, a)
+		return openGateway(ctx, *a)
 	case a.IsStranger():
 		return openStranger(a)
 	case a.Plan.Subject == Messages:

@@ -110,8 +110,9 @@ type Client struct {
 	Backup    time.Duration `json:",omitempty"` // time that the outside client's backup of the service took; 0 without one
 	Order     Digest
 	Own, All  Bars    // histograms of latency in ns: of the messages that the client's host sent, and of all
-	BySize    []Bars  `json:",omitempty"` // the part of All that belongs to each size of a mix
+	BySize    []Bars  `json:",omitempty"` // the part of All, or for a service of Own, that belongs to each size of a mix
 	Reads     Bars    `json:",omitempty"` // the part of Own that belongs to the reads of a service
+	Applied   Bars    `json:",omitempty"` // latency in ns until a replica without callers has applied the commands of others
 	Late      Delay   // µs from a message's scheduled time to its sending; zero at full speed, in C, for services and with raw sockets
 	Peaks     []int64 `json:",omitempty"` // highest latency (ns) of the host's own messages in each hundredth of the measured time; nil in C and raw
 }

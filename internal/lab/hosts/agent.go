@@ -22,6 +22,7 @@ type request struct {
 	File    []byte   `json:",omitempty"` // content of a file that the agent must create; the agent answers with the path
 	Mode    uint32   `json:",omitempty"` // permission bits of a file that the agent must create; 0 in other requests
 	Prefix  string   `json:",omitempty"` // name prefix of a temporary directory that the agent must create; the agent answers with the path
+	Parent  string   `json:",omitempty"` // where that directory must be; "" = among the temporary files
 	Input   []byte   `json:",omitempty"`
 	Close   bool     `json:",omitempty"` // whether the agent must close the standard input of the process
 	Signal  int      `json:",omitempty"`
@@ -128,7 +129,7 @@ func (a *agent) handle(r *request) {
 		path, err := a.keep(r.File, r.Mode)
 		a.made(r.Number, path, err)
 	case r.Prefix != "":
-		path, err := os.MkdirTemp("", r.Prefix)
+		path, err := os.MkdirTemp(r.Parent, r.Prefix)
 		a.directories = append(a.directories, path)
 		a.made(r.Number, path, err)
 	case p == nil: // it could not be started

@@ -357,8 +357,9 @@ func (m *Machine) Keep(content []byte, mode os.FileMode) (path string, err error
 }
 
 // Directory makes an empty directory on the machine, and returns its path. It exists as long as the connection.
-func (m *Machine) Directory(prefix string) (path string, err error) {
-	text, err := m.whole(&request{Prefix: prefix})
+// It is below parent or, if that is "", among the temporary files.
+func (m *Machine) Directory(parent, prefix string) (path string, err error) {
+	text, err := m.whole(&request{Parent: parent, Prefix: prefix})
 	return string(text), err
 }
 

@@ -110,7 +110,7 @@ func TestMachineKeepsFiles(t *testing.T) {
 	if text, err := m.Output(program, "hello"); err != nil || string(text) != "hello\n" {
 		t.Errorf("%q, %v", text, err)
 	}
-	directory, err := m.Directory("test-")
+	directory, err := m.Directory("", "test-")
 	if err == nil {
 		_, err = m.Output("touch", directory+"/data")
 	}
@@ -186,7 +186,7 @@ func TestLostConnectionLeavesNoFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	directory, err := m.Directory("test-")
+	directory, err := m.Directory("", "test-")
 	if err != nil {
 		t.Fatal(err)
 	}
