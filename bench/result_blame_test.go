@@ -63,6 +63,8 @@ func TestVerdictNamesTheHostThatStandsOut(t *testing.T) {
 		"answers need no clock": {roundWith(t, gateway, uncertain, 1, 15, 1, 2), "PASS", ""},
 		"no answers":            {roundWith(t, gateway, nil, 1, 1, 1), "FAIL: .* no message was timed", ""},
 		"no disk":               {roundWith(t, gateway, on("tmpfs"), 1, 1, 1, 2), "FAIL: .* not on disk: host 2 .* --dir", "2"},
+		"slow service":          {roundWith(t, "engine=replica", fallsBehind, 10, 352, 10), "FAIL: .* in 1 of 1 rounds; the p50 stands out", "2"},
+		"polling caller":        {roundWith(t, "engine=replica via=poll", fallsBehind, 99, 99, 99), "FAIL: .* add --stream", ""},
 		"few callers":           {roundWith(t, "engine=replica clients=2", fallsBehind, 99, 99, 99), "FAIL: .* leave out --clients", ""},
 		"short stream":          {roundWith(t, "engine=replica stream=true in-flight=2", fallsBehind, 99, 99, 99), "FAIL: .* leave out --in-flight", ""},
 	} {
