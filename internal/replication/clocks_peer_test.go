@@ -9,6 +9,7 @@ import (
 type backlog struct {
 	*world
 	queue []queued
+	slack time.Duration // how much older than usual a time may be
 }
 
 type queued struct {
@@ -31,16 +32,16 @@ func (l *backlog) step(delay int64) {
 	for len(l.queue) > 0 && l.now-l.queue[0].since >= delay {
 		l.give(0, l.queue[0].message)
 		l.queue = l.queue[1:]
-		l.expectTimelyStamp()
+		l.expectTimelyStamp(l.slack)
 	}
 	l.run(nil)
 }
 
 // expectTimelyStamp checks the time that A would give to a batch.
-func (w *world) expectTimelyStamp() {
+func (w *world) expectTimelyStamp(slack time.Duration) {
 	if stamp := w.hosts[0].Core.Stamp(); stamp != 0 {
 		early := time.Duration(w.judge.Time() - stamp)
-		w.expect(early >= 0 && early <= 500*time.Millisecond, "a command gets a time %v before its call", early)
+		w.expect(early >= 0 && early <= 500*time.Millisecond+slack, "a command gets a time %v before its call", early)
 	}
 }
 
@@ -107,6 +108,20 @@ func TestStartInABacklogGivesNoOldTime(t *testing.T) {
 	})
 }
 
+// The round trip exceeds the delay, so a replica that added all of it would fire the running timers early.
+func TestStartInABacklogWithAWrongClockGivesNoFutureTime(t *testing.T) {
+	playVersions(t, []int{1, 1, 1}, func(w *world) {
+		w.hosts[0].Skew = hour
+		w.unheard[0] = b | c
+		w.restart(0)
+		l := backlog{world: w, slack: 2 * time.Second}
+		for at := int64(0); at < 9500e6; at += backlogStep {
+			l.step(2e9)
+		}
+		w.expect(w.hosts[0].Core.Stamp() != 0, "the replica has no time: %s", w.hosts[0].Core.Status().Problem)
+	})
+}
+
 // After a pause, replies overtake the old Hellos. The replica's own clock may be wrong, or it may have just started.
 func TestRetransmittedHellosGiveNoOldTime(t *testing.T) {
 	for _, start := range []struct{ skew, heard int64 }{{0, 0}, {0, 1e9}, {hour, 1e9}, {-hour, 1e9}} {
@@ -125,7 +140,7 @@ func TestRetransmittedHellosGiveNoOldTime(t *testing.T) {
 				w.pass(20e6)
 				w.give(0, m.message)
 				w.run(nil)
-				w.expectTimelyStamp()
+				w.expectTimelyStamp(0)
 			}
 			w.expect(w.hosts[0].Core.Ready(), "the replica does not serve: %s", w.hosts[0].Core.Status().Problem)
 		})
