@@ -34,6 +34,7 @@ type callers struct {
 	reads      *lane                  // calls of Read
 	times      perf.Histogram         // latency of commands from call to result, in ns
 	unanswered int                    // number of commands in open Streams that have no result yet
+	streams    openStreams
 	bodies     replication.Slab[byte] // memory for the log entries that this replica submits
 	list       []*call                // memory for the calls of the next batch
 
@@ -138,6 +139,7 @@ func (c *call) size() int { return len(c.command) + replication.CommandOverhead 
 func (l *callers) init(messageBytes int, disk bool, foreign func() int) {
 	l.longest = messageBytes - replication.MessageOverhead - replication.BatchOverhead - replication.CommandOverhead
 	l.idle.New = func() any { return &call{done: make(chan struct{}, 1)} }
+	l.streams.busy = map[*streamWindow]struct{}{}
 	l.budget = admission.NewBudget()
 	l.batches = batching.New[content](batching.Config{MaxBytes: l.longest, Disk: disk, Budget: l.budget, Foreign: foreign})
 	l.questions = batching.New[content](batching.Config{Disk: disk})

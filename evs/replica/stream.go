@@ -50,7 +50,7 @@ func (r *Replica) NewStream() *Stream {
 // Window results of any size can wait for Receive.
 //
 // If it returns an error, the command has no effect and uses no number. ErrTooLarge and the error of ctx leave the
-// Stream as it is. After any other, the Stream has ended.
+// Stream as it is. After any other, the Stream has ended or is being closed.
 func (s *Stream) Send(ctx context.Context, command []byte) (number uint64, err error) {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
@@ -77,7 +77,12 @@ func (s *Stream) send(command []byte) (number uint64, err error) {
 	if err := d.refusal(); err != nil {
 		w.end(d.core, err, err)
 	}
-	if err = w.sendErr; err == nil {
+	switch {
+	case w.sendErr != nil:
+		err = w.sendErr
+	case w.closing || d.callers.streams.closing:
+		err = ErrClosed
+	default:
 		err = d.callers.checkLength(command)
 	}
 	if err != nil {
@@ -153,8 +158,12 @@ func (s *Stream) receive(ctx context.Context, results []Result, wait bool) (n in
 			}
 			return n, nil
 		}
-		if w.receiveErr != nil || !wait {
+		if w.receiveErr != nil {
+			w.noteTold()
 			return 0, w.receiveErr
+		}
+		if !wait {
+			return 0, nil
 		}
 		if w.lane.Held() {
 			w.lane.Release()
@@ -183,14 +192,4 @@ func (s *Stream) Submitted() uint64 {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
 	return s.window.submitted
-}
-
-// Close ends the Stream without waiting for the service. It drops the commands after Submitted, although Send has
-// accepted them, and no longer repeats the other unanswered ones after failures. So receive all results first if all
-// commands must take effect. Results that have arrived can still be received.
-func (s *Stream) Close() error {
-	s.d.mu.Lock()
-	defer s.d.mu.Unlock()
-	s.window.end(s.d.core, ErrClosed, ErrClosed)
-	return nil
 }

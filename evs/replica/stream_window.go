@@ -23,8 +23,14 @@ type streamWindow struct {
 	// The ends of the list of submitted batches whose results were not all taken. oldest is nil if it is empty.
 	oldest, newest *batch
 
+	unanswered uint64 // number of accepted commands that wait for a result
+	lost       uint64 // number of those that the end of the stream has left without one
+	closing    bool   // whether the stream accepts no more commands, and ends when all are answered
+	told       bool   // whether the program has got an error for the lost commands
+
 	sendErr, receiveErr error // what Send and Receive return after the end of the stream; nil before
 	room, arrived       condition
+	settled             condition // wakes Close when no command is unanswered
 }
 
 // shortResult is the length up to which take copies a result.
@@ -35,6 +41,7 @@ func (w *streamWindow) init(l *callers, mu *sync.Mutex) {
 	w.lane = l.batches.NewLane(batching.Stream)
 	w.room = newCondition(mu)
 	w.arrived = newCondition(mu)
+	w.settled = newCondition(mu)
 }
 
 func (w *streamWindow) full() bool { return w.sent-w.received >= Window || w.lane.Full() }
@@ -50,6 +57,10 @@ func (w *streamWindow) add(command []byte, clock *lifetime) (now int64, changed 
 	}
 	b.Data.body = b.Data.body.Append(command)
 	w.sent++
+	if w.unanswered == 0 {
+		w.callers.streams.busy[w] = struct{}{}
+	}
+	w.unanswered++
 	w.callers.unanswered++
 	changed = b.Add(1, size)
 	if changed && now == 0 {
@@ -106,7 +117,7 @@ func (w *streamWindow) answer(now int64, b *batch, results [][]byte) {
 	l := w.callers
 	b.Data.results = results
 	b.NoteResults(results)
-	l.unanswered -= b.Count()
+	w.settle(uint64(b.Count()))
 	l.countResults(b.Count(), now-b.Began())
 	if w.arrived.waiting > 0 {
 		if l.waiter != nil {
@@ -116,6 +127,16 @@ func (w *streamWindow) answer(now int64, b *batch, results [][]byte) {
 	}
 	w.arrived.broadcast()
 	w.offerRoom()
+}
+
+// settle notes that so many commands no longer wait for a result.
+func (w *streamWindow) settle(commands uint64) {
+	w.callers.unanswered -= int(commands)
+	w.unanswered -= commands
+	if w.unanswered == 0 {
+		delete(w.callers.streams.busy, w)
+		w.settled.broadcast()
+	}
 }
 
 func (w *streamWindow) offerRoom() {
@@ -157,16 +178,16 @@ func (w *streamWindow) end(core *replication.Core, cause, refusal error) {
 		return
 	}
 	w.sendErr, w.receiveErr = refusal, refusal
-	failed := w.sent - w.submitted
 	for b := w.oldest; b != nil; b = b.Data.next {
 		if b.Data.results == nil {
 			core.Abandon(b.Serial())
-			failed += uint64(b.Count())
 			w.receiveErr = fmt.Errorf("%w: commands up to number %d were submitted: %v", ErrUnknown, w.submitted, cause)
 		}
 	}
-	w.callers.unanswered -= int(failed)
-	w.callers.ended.errors.Add(failed)
+	w.lost = w.unanswered
+	w.settle(w.lost)
+	w.callers.streams.untold += w.lost
+	w.callers.ended.errors.Add(w.lost)
 	w.lane.Clear()
 	w.room.broadcast()
 	w.arrived.broadcast()

@@ -19,6 +19,8 @@ type resultLimit struct {
 	unreceived   int // number of commands whose results the program has not taken
 	commandBytes int // size of the commands without results
 	resultBytes  int // size of the results that the program has not taken
+
+	draining bool // whether the program waits for all commands without taking results; see Lane.Drain
 }
 
 func (r *resultLimit) noteAdded(count, bytes int) {
@@ -37,7 +39,14 @@ func (r *resultLimit) room() int {
 // exhausted reports whether there is no room for further results. Results that the program has not taken do not count
 // while Lane.Full blocks it. Otherwise a program that sends all its commands before it receives would deadlock.
 func (r *resultLimit) exhausted() bool {
-	return r.room() <= 0 || r.resultBytes >= streamBytes && r.commandBytes < streamBytes
+	return r.room() <= 0 || r.resultBytes >= streamBytes && r.commandBytes < streamBytes && !r.draining
+}
+
+// Drain is for a stream that gets no more commands. Its last ones then wait neither for more, nor for the program to take results.
+func (l *Lane[T]) Drain() {
+	l.results.draining = true
+	l.Release()
+	l.update()
 }
 
 // Full reports whether a stream has so many unanswered commands that it must add no more.
