@@ -11,6 +11,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -32,6 +33,8 @@ const (
 	ackHeartbeats = 20
 	// closeTimeout is how long Close waits for a connection that takes no more bytes.
 	closeTimeout = 100 * time.Millisecond
+	// drainTimeout is how long Close waits for results. Docker kills a program ten seconds after SIGTERM.
+	drainTimeout = 5 * time.Second
 )
 
 // Session identifies the commands of one Client. A program that stores it before sending can learn from Retire, after a crash, which
@@ -64,6 +67,8 @@ type Client struct {
 
 	mu                  sync.Mutex
 	sent, received      uint64                        // sequence numbers of the last command accepted, and of the last result received
+	lastOfSend          uint64                        // number of the last command of Send, for which no caller may be waiting
+	closing             bool                          // whether Close was called, so that no more commands are accepted
 	queued, taken       uint64                        // number of results that were put into the field results, and that Receive has returned
 	held                admission.Queue[*pendingCall] // calls without a number
 	searching           bool                          // whether the Client has no connection
@@ -111,14 +116,24 @@ func (c *Client) Send(ctx context.Context, command []byte) (number uint64, err e
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for {
-		if err := c.wait(ctx, &c.room, c.hasRoom); err != nil {
+		if err := c.awaitRoom(ctx); err != nil {
 			return 0, err
 		}
 		c.sendEarlierCalls()
 		if c.hasRoom() {
-			return c.enqueue(command), nil
+			c.lastOfSend = c.enqueue(command)
+			return c.lastOfSend, nil
 		}
 	}
+}
+
+// awaitRoom blocks until the session takes a new command, and fails once Close was called. The caller holds c.mu.
+func (c *Client) awaitRoom(ctx context.Context) error {
+	err := c.wait(ctx, &c.room, func() bool { return c.closing || c.hasRoom() })
+	if err == nil && c.closing {
+		return cmp.Or(c.err, ErrClosed)
+	}
+	return err
 }
 
 func (c *Client) checkLength(command []byte) error {
@@ -193,12 +208,29 @@ func (c *Client) wait(ctx context.Context, cond *sync.Cond, done func() bool) er
 	}
 }
 
-// Close acknowledges the results that have arrived, so that the service frees them, and ends the Client without waiting
-// for the service. Commands without a result may still be applied: Retire prevents that, and tells which were.
+// Close makes Send and Call fail, waits up to five seconds for the results of the commands that Send has accepted, and ends
+// the Client. Nil means that all of them have taken effect. After an error, those without a result may still be applied:
+// Retire prevents that, and tells which were. The results need not be received, but they still can be.
 func (c *Client) Close() error {
+	err := c.drain()
 	c.end(ErrClosed)
 	c.running.Wait()
 	c.dialer.running.Wait()
+	return err
+}
+
+// drain refuses new commands, and waits for the results of those that Send has accepted.
+func (c *Client) drain() error {
+	ctx, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closing = true
+	c.room.Broadcast()
+	isAnswered := func() bool { return c.received >= c.lastOfSend }
+	if err := c.wait(ctx, &c.arrived, isAnswered); !isAnswered() {
+		return fmt.Errorf("client: the commands %d to %d have no result, and may be lost: %w", c.received+1, c.lastOfSend, err)
+	}
 	return nil
 }
 
