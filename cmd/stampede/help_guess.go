@@ -67,6 +67,7 @@ var verbGuesses = map[string][]guess{
 		{"list ls info show health", "status", ""},
 		{"add remove rm promote member members", "voters", ""},
 		{"snapshot save dump", "backup", ""},
+		{"logs journal wal audit history replay", "log", ""},
 	},
 }
 

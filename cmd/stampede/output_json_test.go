@@ -55,6 +55,7 @@ var jsonObjects = []jsonObject{
 	{"`replica status DIRECTORY`", directoryStatus{}},
 	{"`replica voters`", changedVoters{}},
 	{"`replica stop`", stoppedService{}},
+	{"`replica log`", loggedCommand{}},
 	{"`config show`", shownSettings{}},
 	{"`config check`", checkedSettings{}},
 	{"`check`", checked{}},

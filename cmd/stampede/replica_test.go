@@ -173,7 +173,7 @@ func TestRestoredServiceNamesTheCommandForWhichItWaits(t *testing.T) {
 		count(t, a, "1")
 		a.Close()
 		b.Close()
-		ds[0].prints(t, "replica", "backup", old, backup)
+		ds[0].prints(t, "replica", "backup", old, backup, "--stopped")
 		wantParts(t, ds[0].prints(t, "replica", "restore", backup, restored, "--id", "1", "--yes"), "stampede replica voters kv ID...")
 		ds[0].openReplica(t, restored)
 		b = ds[1].openReplica(t, "")

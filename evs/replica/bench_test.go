@@ -21,15 +21,20 @@ func (nothing) Apply([]byte) []byte { return nil }
 // Three replicas in this process, and callers of Do at all of them, with commands of 64 bytes:
 //
 //	go test ./evs/replica -run - -bench Do
+//
+// The archives share the disk of the logs. A run needs over a million commands to write to them.
 func BenchmarkDo(b *testing.B) {
-	for _, where := range []string{"memory", "disk"} {
+	for _, where := range []string{"memory", "disk", "archive"} {
 		for _, callers := range []int{1, 64, 1000} {
 			b.Run(fmt.Sprintf("%s/callers=%d", where, callers), func(b *testing.B) {
-				dir := ""
-				if where == "disk" {
-					dir = b.TempDir()
+				o := replica.Options{Voters: []evs.ProcessorID{1, 2, 3}}
+				if where != "memory" {
+					o.Dir = b.TempDir()
 				}
-				c := newCluster(b, 3, replica.Options{Voters: []evs.ProcessorID{1, 2, 3}, Dir: dir})
+				if where == "archive" {
+					o.ArchiveBytes = 1 << 40
+				}
+				c := newCluster(b, 3, o)
 				c.machine = func() replica.Machine { return nothing{} }
 				for _, s := range c.sites {
 					s.start()
@@ -70,8 +75,10 @@ func BenchmarkDo(b *testing.B) {
 				if n := len(times); n > 0 {
 					b.ReportMetric(float64(times[n/2].Microseconds()), "µs-p50")
 					b.ReportMetric(float64(times[n*99/100].Microseconds()), "µs-p99")
+					b.ReportMetric(float64(times[n*999/1000].Microseconds()), "µs-p99.9")
 				}
 				b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "commands/s")
+				b.ReportMetric(float64(c.sites[0].r.Stats().Snapshots-1), "snapshots") // The first has no commands.
 			})
 		}
 	}

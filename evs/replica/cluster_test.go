@@ -102,6 +102,9 @@ func (s *site) open(h *evs.Handle) (err error) {
 	if o.Dir != "" {
 		o.Dir = s.dir()
 	}
+	if o.ArchiveBytes > 0 {
+		o.Archive = s.dir() + "-archive"
+	}
 	s.m = s.c.machine()
 	s.r, err = replica.Open(testContext(s.c.t), h, s.m, replica.OrInMemory(o))
 	if err == nil {

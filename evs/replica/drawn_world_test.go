@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
@@ -36,6 +37,7 @@ func TestDrawnWorldsAreLinearizable(t *testing.T) {
 			n := 3 + c.Rand.IntN(maxDrawnHosts-2)
 			w := &drawnWorld{timedService: &timedService{T: t, cluster: c}, random: c.Rand}
 			w.prepare = w.prepareProgram
+			w.archives = c.Rand.IntN(3) > 0
 			w.serve(n, 1+c.Rand.IntN(n), w.run)
 		})
 	}
@@ -145,6 +147,31 @@ func (w *drawnWorld) run() {
 	}
 	w.silence()
 	w.awaitThat("the follower lacks events", w.events.allFollowed)
+	if w.archives {
+		w.replay()
+	}
+}
+
+// replay applies all archives and directories to a new machine, which checks its steps as those of the replicas do.
+func (w *drawnWorld) replay() {
+	var paths []string
+	for _, h := range w.hosts {
+		paths = append(paths, w.dirOf(h), w.archiveOf(h))
+	}
+	first := w.hosts[0]
+	w.await(w.hosts, w.read(first))
+	var want []byte
+	var applied uint64
+	first.replica().Peek(func() {
+		want = w.sites[first.id].machine.encode()
+		applied = first.replica().machine.sessions.Info().Index
+	})
+	time.Sleep(time.Second) // The disks get that entry.
+	m := &drawnMachine{timedProgram: &timedProgram{host: new(timedHost), history: &w.history}, events: &w.events}
+	_, err := Replay(w.ctx, m, ReplayOptions{MinVersion: 1, MaxVersion: 1, Until: applied}, paths...)
+	if got := m.encode(); err != nil || !bytes.Equal(got, want) {
+		w.Errorf("the replay gives the state %s, want %s: %v", got, want, err)
+	}
 }
 
 // silence stops the callers, and waits until all their timers have fired and their watched sessions have ended.

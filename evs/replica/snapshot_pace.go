@@ -1,19 +1,24 @@
 package replica
 
 import (
+	"io"
 	"slices"
 	"time"
-
-	"stampede/internal/replication/journal"
 )
+
+// syncWriter is a file that is written from its beginning to its end.
+type syncWriter interface {
+	io.Writer
+	Sync() error
+}
 
 // pacedWriter writes the snapshot of a Freezer, while commands are answered. A sync of the log waits for all data that
 // the disk has been given before, so the snapshot is synced in small steps, with a rest after each. That must not let
 // the log grow much, which is kept on disk until the snapshot is complete: while it grows by more than a quarter of
-// what is written here, the snapshot is written at full speed.
+// what is written here, the snapshot is written at full speed. The files of the archive are written in the same way.
 type pacedWriter struct {
 	m      *machine
-	file   *journal.SnapshotWriter
+	file   syncWriter
 	logged int64 // machine.logged after the last step
 	debt   int64 // bytes to write at full speed before the next rest
 }

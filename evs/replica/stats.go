@@ -41,6 +41,9 @@ type Stats struct {
 	FailedChecks uint64
 	// LogBytes is how much log was applied since the last snapshot began. A start with Restore applies that again.
 	LogBytes int64
+	// PlannedLogBytes is the highest LogBytes at which the next snapshot is due. A log far above it waits for a slow archive,
+	// a slow snapshot or a transfer, and fills the disk.
+	PlannedLogBytes int64
 }
 
 // machineTimes are the durations of the machine's work.
@@ -75,6 +78,7 @@ func (r *Replica) Stats() Stats {
 	}
 	times := &r.machine.times
 	s.ApplyTime, s.LogBytes = time.Duration(times.applying.Load()), r.machine.logged.Load()
+	s.PlannedLogBytes = r.machine.minLogBytes() * 3 / 2
 	s.Snapshots, s.SnapshotTime = times.snapshots.load()
 	s.Restores, s.RestoreTime = times.restores.load()
 	s.Commits, s.CommitTime = times.commits.load()
@@ -155,6 +159,10 @@ var metrics = []struct {
 		func(s *Stats) float64 { return float64(s.FailedChecks) }},
 	{"stampede_replica_log_bytes", "Log that was applied since the last snapshot began.",
 		func(s *Stats) float64 { return float64(s.LogBytes) }},
+	{"stampede_replica_planned_log_bytes", "Log at which the next snapshot is due at the latest.",
+		func(s *Stats) float64 { return float64(s.PlannedLogBytes) }},
+	{"stampede_replica_archive_blocked", "1 while the archive is full, fails or hangs, so that no snapshot can replace the log, otherwise 0.",
+		func(s *Stats) float64 { return oneIf(s.ArchiveProblem != "") }},
 }
 
 // bucketBounds are the upper limits of the histograms' buckets, in seconds. Each is at most 1.5 times the one before,

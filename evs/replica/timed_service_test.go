@@ -34,7 +34,8 @@ type timedService struct {
 	history history
 	running sync.WaitGroup
 
-	prepare func(*timedProgram) (*evs.Handle, Machine) // returns what a program gives to Open
+	archives bool                                       // whether each host has an archive
+	prepare  func(*timedProgram) (*evs.Handle, Machine) // returns what a program gives to Open
 }
 
 // timedHost outlasts the crashes of its replica. Its times are in ns.
@@ -98,11 +99,17 @@ func (s *timedService) serve(n, voters int, f func()) {
 
 func (s *timedService) dirOf(h *timedHost) string { return fmt.Sprint(s.options.Dir, "/", h.id) }
 
+func (s *timedService) archiveOf(h *timedHost) string { return s.dirOf(h) + "-archive" }
+
 func (s *timedService) start(h *timedHost) {
 	p := &timedProgram{host: h, history: &s.history}
 	p.power, p.cutPower = context.WithCancel(s.ctx)
 	o := s.options
 	o.Dir = s.dirOf(h)
+	if s.archives {
+		o.Archive = s.archiveOf(h)
+		o.ArchiveBytes = 1 << 30
+	}
 	handle, m := s.prepare(p)
 	r, err := Open(s.ctx, handle, m, OrInMemory(o))
 	testenv.Must(s.T, err)

@@ -11,7 +11,7 @@ import (
 )
 
 // setRules checks the options for versions, and passes them to the sessions.
-func (m *machine) setRules(own Machine, o *Options) error {
+func setRules(sessions *replication.Sessions, own Machine, o *Options, a *activity) error {
 	stepper, ok := own.(Stepper)
 	switch {
 	case o.MinVersion < 0 || o.MinVersion > o.MaxVersion || o.MaxVersion > math.MaxInt32:
@@ -21,9 +21,9 @@ func (m *machine) setRules(own Machine, o *Options) error {
 	case o.KeepBytes < 0:
 		return fmt.Errorf("Options.KeepBytes is %d: it cannot be negative", o.KeepBytes)
 	}
-	m.sessions.Rules = replication.Rules{
+	sessions.Rules = replication.Rules{
 		Min: o.MinVersion, Max: o.MaxVersion, Revision: replication.Revision,
-		KeepBytes: cmp.Or(o.KeepBytes, 64<<20), Step: stepFunc(stepper, &m.sessions, &m.queue.activity),
+		KeepBytes: cmp.Or(o.KeepBytes, 64<<20), Step: stepFunc(stepper, sessions, a),
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ func TestVersionOptions(t *testing.T) {
 		{new(diary), Options{KeepBytes: -1}, "negative"},
 		{struct{ Machine }{}, Options{MaxVersion: 1}, "no Stepper"},
 	} {
-		if err := new(machine).setRules(c.m, &c.o); err == nil || !strings.Contains(err.Error(), c.want) {
+		if err := setRules(&new(machine).sessions, c.m, &c.o, nil); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%+v gives the error %v, want %q", c.o, err, c.want)
 		}
 	}

@@ -20,6 +20,7 @@ func (r *Replica) watch() {
 	var catchUp catchUpLog
 	var histories historyLog
 	var problems problemLog
+	var archive archiveLog
 	for {
 		select {
 		case <-tick.C:
@@ -52,6 +53,7 @@ func (r *Replica) watch() {
 		spoolWarned = sample.SpoolLimit > 0 || spoolWarned && s.CatchingUp
 		histories.note(log, &s, sample.OtherHistories)
 		clocks.note(log, &s)
+		archive.note(log, s.ArchiveProblem)
 		catchUp.note(log, &sample, s.Applied)
 		problems.note(log, s.Problem, r.driver.currentOutage() != "")
 	}

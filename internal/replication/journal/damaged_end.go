@@ -51,25 +51,35 @@ func (r *reader) isDamaged() (bool, error) {
 
 // checkEnd returns an error if the directory is that of a sole voter, and has lost a record that may have been confirmed.
 func (c *contents) checkEnd(d disk, s *replication.Stored) error {
-	if !c.torn {
+	if !c.torn || !c.isOnlyVoter(s) {
 		return nil
 	}
-	service, _, _ := strings.Cut(c.service, "#")
-	if _, _, voters := s.End(); len(voters) != 1 || c.service != replication.GroupOf(service, voters[0]) {
-		return nil
-	}
-	r, _, err := openReader(d, c.files[len(c.files)-1])
-	if err != nil {
-		return err
-	}
-	defer r.file.Close()
-	r.offset = c.valid
-	if isDamaged, err := r.isDamaged(); err != nil || !isDamaged {
+	if isDamaged, err := c.hasDamagedEnd(d); err != nil || !isDamaged {
 		return err
 	}
 	return fmt.Errorf("the end of %s is damaged from byte %d on, and this replica is the only voter, so answered commands may be lost. "+
 		"Keep a copy of the directory. To go on without them, run 'stampede replica override' with this directory, "+
-		"or with that of a replica that does not vote, if it has more entries", r.name, r.offset)
+		"or with that of a replica that does not vote, if it has more entries", c.lastFile().name(), c.valid)
+}
+
+// isOnlyVoter reports whether the directory's replica is the only voter at the end of s.
+func (c *contents) isOnlyVoter(s *replication.Stored) bool {
+	service, _, _ := strings.Cut(c.service, "#")
+	_, _, voters := s.End()
+	return len(voters) == 1 && c.service == replication.GroupOf(service, voters[0])
+}
+
+func (c *contents) lastFile() logFile { return c.files[len(c.files)-1] }
+
+// hasDamagedEnd is reader.isDamaged for the torn end of the log.
+func (c *contents) hasDamagedEnd(d disk) (bool, error) {
+	r, _, err := openReader(d, c.lastFile())
+	if err != nil {
+		return false, err
+	}
+	defer r.file.Close()
+	r.offset = c.valid
+	return r.isDamaged()
 }
 
 // Override makes the directory of a replica the beginning of a new history, with that replica as the only voter; see

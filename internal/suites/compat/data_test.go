@@ -57,6 +57,9 @@ func (r *release) testData(t *testing.T) {
 			wants(client, fmt.Sprintf("$1000000\r\n%s\r\n", value(i)))
 		}
 	}
+	if log := output(t, "", r.newer, "replica", "log", data, "--uncommitted"); !strings.Contains(log, string(value(n-1))) {
+		t.Errorf("replica log lacks the last value: %.200s", log)
+	}
 	restart(newer)
 	if r.next == nil {
 		set()
