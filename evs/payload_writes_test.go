@@ -2,6 +2,7 @@ package evs_test
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"hash/crc32"
 	"log/slog"
@@ -23,7 +24,8 @@ type writesRecord struct {
 	t *testing.T
 
 	mu       sync.Mutex
-	sent     map[[4]uint64]uint32 // CRC of each Stream datagram, by configuration, sender, number and key
+	sent     map[[5]uint64]uint32 // CRC of each Stream datagram, by configuration, sender, number, key and fresh bits
+	numbers  map[[3]uint64]bool   // the same without key and fresh bits
 	repeated int
 	warned   [3]bool // whether the processor has told of a changed payload
 	finished [3]bool // whether it has delivered the last message
@@ -66,18 +68,24 @@ func (n writesTap) inspect(b []byte) (passes bool) {
 	if h.Kind != wire.KindStream {
 		return true
 	}
-	name := [4]uint64{h.Config, uint64(h.Sender), h.Seq}
-	if n.sealed {
+	name := [5]uint64{h.Config, uint64(h.Sender), h.Seq}
+	if n.sealed { // A retransmission with other fresh bits has another ciphertext, which only its receivers can compare.
+		if h.Flags&wire.FlagFresh == 0 {
+			n.t.Errorf("datagram %d of processor %d has no fresh bits", h.Seq, h.Sender)
+		}
 		name[3] = uint64(wire.KeyOf(b))
+		name[4] = binary.LittleEndian.Uint64(b[len(b)-wire.FreshBytes:])
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	sum := crc32.ChecksumIEEE(b)
-	if first, ok := n.sent[name]; ok {
+	if first, ok := n.sent[name]; ok && sum != first {
+		n.t.Errorf("datagram %d of processor %d leaves with other bytes", h.Seq, h.Sender)
+	}
+	if number := [3]uint64(name[:3]); n.numbers[number] {
 		n.repeated++
-		if sum != first {
-			n.t.Errorf("datagram %d of processor %d leaves with other bytes", h.Seq, h.Sender)
-		}
+	} else {
+		n.numbers[number] = true
 	}
 	n.sent[name] = sum
 	return !n.dropsLong || len(b) < 700 || h.Seq%100 != 50
@@ -114,7 +122,7 @@ func TestWritesIntoPayloadsStayOnTheirHost(t *testing.T) {
 
 // runWriters lets processor 2 send during a fault. If it lends, it reuses its memory after Flush.
 func runWriters(t *testing.T, c *evstest.Cluster, fault, writers string) {
-	record := &writesRecord{t: t, sent: map[[4]uint64]uint32{}}
+	record := &writesRecord{t: t, sent: map[[5]uint64]uint32{}, numbers: map[[3]uint64]bool{}}
 	groups := []evs.Group{evs.GroupNamed("g")}
 	lends := strings.HasSuffix(writers, "lends")
 	isWriter := func(i int) bool { return strings.Contains(writers, fmt.Sprint(i+1)) }

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/protocol/seal"
 	"stampede/wire"
 )
 
@@ -18,8 +17,8 @@ type nonces map[keyStream][wire.TagBytes]byte
 // keyStream is the first bytes that a cipher has added to a datagram.
 type keyStream [16]byte
 
-// checkNonce checks that the key and nonce with which n has sealed p have sealed no other datagram. A repair is the
-// same datagram again, and has the same tag.
+// checkNonce checks that the key and nonce with which n has sealed p have sealed no other datagram. A repair with
+// the same nonce is the same datagram again, and has the same tag.
 func (o *oracle) checkNonce(n *node, p Packet) {
 	kind := kindOf(p.Bytes)
 	opened, v := n.Config.Sealer.Peek(bytes.Clone(p.Bytes))
@@ -28,11 +27,19 @@ func (o *oracle) checkNonce(n *node, p Packet) {
 	}
 	var stream keyStream
 	subtle.XORBytes(stream[:], p.Bytes[wire.ClearBytes:][:len(stream)], opened[wire.ClearBytes:])
-	tag := [wire.TagBytes]byte(p.Bytes[len(p.Bytes)-seal.Overhead(kind):])
+	tag := [wire.TagBytes]byte(p.Bytes[len(opened):])
 	if earlier, ok := o.nonces[stream]; ok && earlier != tag {
 		o.t.Fatalf("processor %d seals a %v with the key and the nonce of another datagram", n.id, kind)
 	}
 	o.nonces[stream] = tag
+}
+
+// zeros is a broken source of random bytes.
+type zeros struct{}
+
+func (zeros) Read(b []byte) (int, error) {
+	clear(b)
+	return len(b), nil
 }
 
 func TestNonceMaySealOnlyTheSameDatagramAgain(t *testing.T) {
@@ -43,6 +50,7 @@ func TestNonceMaySealOnlyTheSameDatagramAgain(t *testing.T) {
 			o.net = newNetwork(settings{members: 2, sealed: true}, cluster, o)
 			form(o.net)
 			n := o.net.nodes[0]
+			n.Config.Sealer.Random, n.Config.Sealer.Clock = zeros{}, nil // so that the fresh bits repeat
 			for _, body := range []string{"first", second} {
 				b := append(make([]byte, wire.HeaderBytes), body...)
 				wire.PutHeader(b, &wire.Header{

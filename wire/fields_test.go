@@ -184,7 +184,7 @@ func (d *datagramFields) addList(list, count *layout.Node, lengths []int) {
 
 // A new kind, frame or record needs a seed that is still valid after its header was repaired.
 func TestSeedsReachEveryDecoder(t *testing.T) {
-	seen := map[string]bool{"seal": true} // package seal has its target
+	seen := map[string]bool{"seal": true, "fresh_seal": true} // package seal has its target
 	var note func(n *layout.Node)
 	note = func(n *layout.Node) {
 		if seen[n.Label] = true; n.Fields != nil {

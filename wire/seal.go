@@ -10,11 +10,19 @@ const (
 	ClearBytes = atAru
 	// TagBytes is the size of the authentication tag, with which each seal begins.
 	TagBytes = 16
+	// FreshBytes is the size of the fresh bits, which keep a copied virtual machine from repeating a nonce; see FlagFresh.
+	FreshBytes = 8
 	// SealBytes is the size of the longest seal: a tag and a nonce of 24 bytes.
 	SealBytes = TagBytes + 24
 	// SaltBytes is the size of Salt.Bytes.
 	SaltBytes = 16
 )
+
+// ShortTag identifies the bytes of a sealed Stream datagram. The zero value is no tag.
+type ShortTag struct {
+	Key, Sum uint32 // ID of the cluster key, and 32 bits of the authentication tag
+	Fresh    uint64 // fresh bits of the nonce; 0 = none
+}
 
 // Salt is what a member of a configuration has chosen at random for its keys.
 type Salt struct {
@@ -36,9 +44,12 @@ func MarkSealed(b []byte, length int, key uint32) {
 	le.PutUint32(b[atChecksum:], key)
 }
 
-// MarkOpened is the inverse of MarkSealed. It sets the checksum to 0.
+// MarkFresh sets FlagFresh in the header b.
+func MarkFresh(b []byte) { b[atFlags] |= FlagFresh }
+
+// MarkOpened is the inverse of MarkSealed and MarkFresh. It sets the checksum to 0.
 func MarkOpened(b []byte, length int) {
-	b[atFlags] &^= FlagSealed
+	b[atFlags] &^= FlagSealed | FlagFresh
 	le.PutUint16(b[atLength:], uint16(length))
 	le.PutUint32(b[atChecksum:], 0)
 }

@@ -88,15 +88,19 @@ type companion struct {
 	versions versions
 }
 
-// versions tells which Stream datagrams a processor holds, if it seals. If there are several with one
-// number, they have the same nonce, and different tags.
+// versions tells which Stream datagrams a processor holds, if it seals. There can be several with one number.
 type versions map[nonce]version
 
 // version tells two datagrams with one number apart. It is the zero value for a datagram that has come
 // in a forged Piece, which may be like any other.
 type version struct {
 	header uint32 // checksum of the datagram's header
-	tag    [wire.TagBytes]byte
+	body   uint32 // checksum of the rest
+}
+
+// versionOf leaves out the field with the checksum, which depends on the body.
+func versionOf(clear []byte) version {
+	return version{wire.Checksum([][]byte{clear[:8], clear[12:wire.HeaderBytes]}), wire.Checksum([][]byte{clear[wire.HeaderBytes:]})}
 }
 
 // noteVersion notes that a processor holds a datagram, which it has sent or kept.
@@ -108,7 +112,7 @@ func (g *agreement) noteVersion(n *node, p *parcel) {
 	wire.ReadHeader(p.b, &h)
 	switch h.Kind {
 	case wire.KindStream:
-		g.present[n.i].versions[nonce{h.Config, h.Sender, h.Seq}] = version{wire.Checksum([][]byte{p.b[:wire.HeaderBytes]}), tagOf(p.b, h.Kind)}
+		g.present[n.i].versions[nonce{h.Config, h.Sender, h.Seq}] = versionOf(p.clear)
 	case wire.KindPiece: // of the version that its sender holds
 		var piece wire.Piece
 		piece.Parse(p.clear[wire.HeaderBytes:])
@@ -125,7 +129,7 @@ func (g *agreement) noteVersion(n *node, p *parcel) {
 func (vs versions) differ(others versions, config uint64) bool {
 	for used, v := range vs {
 		o, ok := others[used]
-		if ok && used.config == config && o.tag != v.tag && (o.header == v.header || o == version{} || v == version{}) {
+		if ok && used.config == config && o != v && (o.header == v.header || o == version{} || v == version{}) {
 			return true
 		}
 	}

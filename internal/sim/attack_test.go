@@ -49,9 +49,9 @@ func TestNoncesThatAreUsedTwiceAreFound(t *testing.T) {
 		t.Fatal(res.Failure)
 	}
 	w := &r.w
-	clear := make([]byte, wire.HeaderBytes+seal.Overhead(wire.KindStream))
+	clear := make([]byte, wire.HeaderBytes)
 	wire.PutHeader(clear, &wire.Header{Kind: wire.KindStream, Sender: 1, Config: 2, Seq: 3})
-	b := bytes.Clone(clear)
+	b := append(bytes.Clone(clear), make([]byte, seal.Overhead(wire.KindStream))...)
 	b[wire.HeaderBytes] = 1 // the tag
 	w.nonces.checkNonce(w.nodes[0], b, clear)
 	w.nonces.checkNonce(w.nodes[0], b, clear)

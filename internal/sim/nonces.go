@@ -32,6 +32,7 @@ func observeNonces(s *scene) *nonces {
 		}
 	})
 	s.onReceive.subscribe(func(r receipt) {
+		o.checkFresh(r)
 		if r.confirmed { // otherwise it must not use up the counter of its copy on another path
 			o.checkReplay(r.to, r.parcel, r.verdict)
 		}
@@ -65,7 +66,7 @@ func (o *nonces) checkNonce(n *node, b, clear []byte) {
 		o.lastCounter[n.i] = counterOf(b)
 	}
 	o.coverage.Nonces++
-	used, tag := keyStreamOf(b, clear), tagOf(b, h.Kind)
+	used, tag := keyStreamOf(b, clear), [wire.TagBytes]byte(b[len(clear):])
 	switch before, ok := o.tags[used]; {
 	case !ok:
 		o.tags[used] = tag
@@ -74,16 +75,22 @@ func (o *nonces) checkNonce(n *node, b, clear []byte) {
 	}
 }
 
+// checkFresh fails if a processor accepts fresh bits although its version lacks them. An older release could not have
+// opened the datagram.
+func (o *nonces) checkFresh(r receipt) {
+	const withFreshBits = 6
+	isOlder := r.to.set.Version != 0 && r.to.set.Version < withFreshBits
+	var h wire.Header
+	if isOlder && r.verdict == wire.OK && !o.lied && wire.ReadHeader(r.b, &h) == wire.OK && h.Flags&wire.FlagFresh != 0 {
+		o.failf("nonce", "%v sends fresh bits to %v, which is too old for them", r.from, r.to)
+	}
+}
+
 // nonce tells which nonce a member of a configuration has used for a Stream datagram.
 type nonce struct {
 	config uint64
 	sender wire.ProcessorID
 	number uint64
-}
-
-// tagOf returns the tag of a sealed datagram.
-func tagOf(b []byte, k wire.Kind) [wire.TagBytes]byte {
-	return [wire.TagBytes]byte(b[len(b)-seal.Overhead(k):])
 }
 
 // counterOf returns the counter with which an Ack, Nack or Hello was sealed.

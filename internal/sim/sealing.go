@@ -20,6 +20,7 @@ func (w *world) newSealer(n *node, random io.Reader) *seal.Sealer {
 	if err != nil {
 		w.failf("seal", "%v", err)
 	}
+	s.Clock = func() int64 { return w.Now }
 	return s
 }
 

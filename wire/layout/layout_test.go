@@ -12,6 +12,9 @@ func TestPrint(t *testing.T) {
 	all := valid()
 	sealed := append(bytes.Clone(all["hold"]), make([]byte, wire.SealBytes)...)
 	wire.MarkSealed(sealed, len(sealed), 0xc8508d71)
+	fresh := append(bytes.Clone(all["ack"]), make([]byte, wire.TagBytes+wire.FreshBytes+8)...)
+	wire.MarkSealed(fresh, len(fresh), 0xc8508d71)
+	wire.MarkFresh(fresh)
 	for _, c := range []struct {
 		name string
 		b    []byte
@@ -21,6 +24,7 @@ func TestPrint(t *testing.T) {
 		{"messages", all["messages and a fragment"], []string{
 			" flags 02 agreed\n", ` payload "hello" `, ` name "news"`, " flags 07 safe inline\n"}},
 		{"sealed", sealed, []string{"\n100 16 tag ", "\n116 24 nonce "}},
+		{"fresh", fresh, []string{"\n160 16 tag ", "\n176 8 fresh ", "\n184 8 nonce "}},
 		{"cut", all["ack"][:130], []string{"\n128 2 undecoded ffff\n"}},
 	} {
 		root, _ := Read(c.b)

@@ -32,7 +32,7 @@ func newHosts(t testing.TB, sealed bool) (hosts []*benchHost) {
 			if s, err = seal.New(cluster, rand.NewChaCha8([32]byte{byte(id)}), seal.Key{1}); err != nil {
 				t.Fatal(err)
 			}
-			datagram -= wire.TagBytes
+			datagram -= wire.TagBytes + wire.FreshBytes
 		}
 		packing := batch.PackerConfig{DatagramBytes: datagram, MaxMessage: 1 << 10, QueueBytes: 1 << 20}
 		q, err := core.NewQueue(packing, batch.NewArena(make([]byte, batch.QueueMemory(packing)+8<<20)))

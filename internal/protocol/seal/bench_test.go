@@ -15,12 +15,15 @@ import (
 // These benchmarks measure trains of datagrams of 64, 1350 and 8000 bytes, sealed.
 
 func benchmarkSizes(b *testing.B, f func(b *testing.B, train *batch.SendBatch, from, to *Sealer)) {
-	for _, size := range []int{64 + wire.HeaderBytes + wire.TagBytes, 1350, 8000} {
+	const overhead = wire.HeaderBytes + wire.TagBytes + wire.FreshBytes
+	for _, size := range []int{64 + overhead, 1350, 8000} {
 		b.Run(fmt.Sprint(size), func(b *testing.B) {
 			from, to := two(b)
+			setFresh(from, true)
+			from.Clock = func() int64 { return time.Now().UnixNano() }
 			var train batch.SendBatch
 			for i := range 64 {
-				d := datagram(wire.KindStream, uint64(i+1), strings.Repeat("x", size-wire.HeaderBytes-wire.TagBytes))
+				d := datagram(wire.KindStream, uint64(i+1), strings.Repeat("x", size-overhead))
 				train.Add(netip.AddrPort{}, &batch.Datagram{Bytes: d})
 			}
 			b.SetBytes(int64(size))

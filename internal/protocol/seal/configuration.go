@@ -15,6 +15,8 @@ type configuration struct {
 	ids     []wire.ProcessorID // ids of the configuration's members, ascending
 	senders []sender           // encryption keys and replay window of each member, ascending by member id
 
+	allowsFresh bool // whether all members can open datagrams with wire.FlagFresh
+
 	// Nonce counters of Acks, Nacks and Hellos; see nextCounter:
 	sealed  uint64 // nonce counter with which this processor last encrypted an Ack, Nack or Hello
 	highest uint64 // highest nonce counter in any member's Acks, Nacks and Hellos that this processor has encrypted or decrypted
@@ -39,6 +41,7 @@ func (s *Sealer) configuration(tag uint64) *configuration {
 		return len(salts) == 0
 	})
 	c := &configuration{tag: tag, senders: make([]sender, len(salts))}
+	c.allowsFresh = s.AllowsFresh != nil && s.AllowsFresh(tag)
 	for i := range salts {
 		c.ids = append(c.ids, salts[i].Member)
 		c.senders[i].context = keyContext(s.cluster, id, &salts[i])

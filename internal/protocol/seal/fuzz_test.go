@@ -49,6 +49,7 @@ func FuzzOpen(f *testing.F) {
 			h.Seq %= reach
 		}
 		wire.PutHeader(clear, &h)
+		setFresh(from, b[2]&wire.FlagFresh != 0)
 		if got, verdict := to.Open(sealed(from, clear)); verdict != wire.OK || !bytes.Equal(got, clear) {
 			t.Errorf("%v: %x, want %x", verdict, got, clear)
 		}

@@ -10,15 +10,16 @@
 // it. The nonce is a number that makes each encryption different: a key must never seal two
 // different datagrams with one nonce. So there are three classes of datagrams, by kind:
 //
-//	stream      Stream: AES-256-GCM. The nonce is the number of the datagram. That is in the
+//	stream      Stream: AES-256-GCM. The nonce has the number of the datagram. That is in the
 //	            header, so the seal does not repeat it. A repair is the same datagram again, and
-//	            has the same nonce.
+//	            has the same number.
 //	ack         Ack, Nack, Hello: AES-256-GCM. The nonce is a counter.
 //	membership  all others: XChaCha20-Poly1305. The nonce is random. These datagrams are rare,
 //	            and processors send them before they know each other.
 //
 // For the first two classes, each sender has new keys in each configuration, so its numbers and
-// counters can begin again.
+// counters can begin again. A copied virtual machine does repeat them, so their nonces also have 64 fresh
+// bits, unless a member is too old for that. See fresh.go.
 //
 // docs/protocol.md describes the format and the keys. docs/security.md explains why no nonce is
 // used for two datagrams.
@@ -61,6 +62,14 @@ type Sealer struct {
 	// Keeper gets the short tags of the present configuration; see tag.go. It may be nil.
 	Keeper TagKeeper
 
+	// AllowsFresh reports whether all members of a configuration can open datagrams with wire.FlagFresh. It is asked
+	// once, together with Salts. nil = never.
+	AllowsFresh func(config uint64) bool
+
+	// Clock returns the time in ns for the fresh bits. It must read the clock in each call. Without it, they depend on
+	// Random alone.
+	Clock func() int64
+
 	// Recorded is set to open datagrams from a recording: their numbers are not checked.
 	Recorded bool
 
@@ -73,6 +82,7 @@ type Sealer struct {
 	buffer []byte   // memory of the encrypted datagrams that the last call of Seal produced; the next call reuses it
 	parts  [][]byte // plaintext pieces (an iovec) of the datagram that is being encrypted
 	nonce  [chacha20poly1305.NonceSizeX]byte
+	fresh  freshSource
 
 	opened openedStream // the datagram that was opened last
 	trial  []byte       // memory for computeTag
@@ -99,7 +109,7 @@ func New(cluster uint64, random io.Reader, keys ...Key) (*Sealer, error) {
 // Successor returns a new Sealer with the same keys, for another processor of the cluster. s must not be used afterwards.
 func (s *Sealer) Successor() *Sealer {
 	defer clear(s.keys[:])
-	return &Sealer{cluster: s.cluster, Random: s.Random, keys: s.keys, active: s.active}
+	return &Sealer{cluster: s.cluster, Random: s.Random, Clock: s.Clock, keys: s.keys, active: s.active}
 }
 
 // Skip leaves out the next n counters of Acks and Nacks. With it, tests and stampede fuzz can
@@ -131,7 +141,7 @@ func classOf(k wire.Kind) class {
 // nonceBytes is the size of what the seal contains of the nonce, by class.
 var nonceBytes = [...]int{stream: 0, ack: 8, membership: chacha20poly1305.NonceSizeX}
 
-// Overhead returns by how many bytes sealing makes a datagram of a kind longer.
+// Overhead returns by how many bytes sealing makes a datagram of a kind longer, without wire.FreshBytes.
 func Overhead(k wire.Kind) int { return wire.TagBytes + nonceBytes[classOf(k)] }
 
 // cipherStepBytes is how many bytes Go's AES-GCM encrypts at once. Bytes after the last whole step
@@ -140,10 +150,9 @@ const cipherStepBytes = 128
 
 // ClearDatagramBytes returns how long a Stream datagram should be, so that it has at most n bytes
 // when it is sealed. It leaves up to one percent of n unused to avoid an incomplete step of the
-// cipher. For example, 1472 bytes have room for 1416 encrypted ones, but the cipher needs 5 percent
-// less time for 1408.
+// cipher. For example, 1472 bytes have room for 1408 encrypted ones, which are eleven steps.
 func ClearDatagramBytes(n int) int {
-	n -= wire.TagBytes
+	n -= wire.TagBytes + wire.FreshBytes
 	if rest := (n - wire.ClearBytes) % cipherStepBytes; rest*100 <= n {
 		n -= rest
 	}
@@ -160,6 +169,7 @@ func (s *Sealer) Seal(in, out *batch.SendBatch) {
 		s.buffer = make([]byte, 0, size+size/2)
 	}
 	s.buffer = s.buffer[:0]
+	s.fresh.bits = 0
 	for i := range in.Trains {
 		t := &in.Trains[i]
 		cutter, first := in.Cutter(t), len(out.Trains)
@@ -197,10 +207,22 @@ func (s *Sealer) seal() []byte {
 			k = wanted
 		}
 	}
+	var config *configuration
+	var from *sender
+	if c != membership {
+		config, from = s.findSender(h.Config, h.Sender)
+		if from == nil {
+			return nil
+		}
+	}
 	at := len(s.buffer)
 	b := append(s.buffer, s.parts[0][:wire.ClearBytes]...)
 	header := b[at:]
-	wire.MarkSealed(header, int(h.Length)+Overhead(h.Kind), uint32(s.keys[k].id))
+	var fresh uint64
+	if config != nil && config.allowsFresh {
+		fresh = s.freshBits()
+	}
+	markSealed(header, int(h.Length)+Overhead(h.Kind), s.keys[k].id, fresh)
 	plain := s.parts[0][wire.ClearBytes:]
 	if len(s.parts) > 1 {
 		// The cipher needs one piece. This one lies where the cipher writes, which it allows.
@@ -211,25 +233,29 @@ func (s *Sealer) seal() []byte {
 	}
 	var aead cipher.AEAD
 	var nonce []byte
+	number := h.Seq
 	if c == membership {
 		aead, nonce = s.keys[k].membership, s.randomNonce(&s.keys[k].key, header, plain)
 	} else {
-		config, from := s.findSender(h.Config, h.Sender)
-		if from == nil {
-			return nil
-		}
-		number := h.Seq
 		if c == ack {
 			number = s.nextCounter(config)
 		}
-		aead, nonce = from.cipher(s, k, c, number), s.numberNonce(number)
+		aead, nonce = from.cipher(s, k, c, number), s.numberNonce(number, fresh)
 	}
 	b = aead.Seal(b, nonce, plain, header)
-	b = append(b, nonce[len(nonce)-nonceBytes[c]:]...)
-	s.buffer = b
 	if c == stream && s.Keeper != nil {
-		s.Keeper.NoteSealed(h.Config, h.Sender, h.Seq, s.shortTag(k, b))
+		s.Keeper.NoteSealed(h.Config, h.Sender, h.Seq, s.shortTag(k, b, fresh))
 	}
+	if fresh != 0 {
+		b = binary.LittleEndian.AppendUint64(b, fresh)
+	}
+	switch c {
+	case ack:
+		b = binary.LittleEndian.AppendUint64(b, number)
+	case membership:
+		b = append(b, nonce...)
+	}
+	s.buffer = b
 	return b[at:]
 }
 
@@ -242,14 +268,6 @@ func (s *Sealer) randomNonce(k *Key, header, plain []byte) []byte {
 		panic(err) // see New
 	}
 	copy(nonce, k.derive("nonce", slices.Concat(nonce, header, plain), len(nonce)))
-	return nonce
-}
-
-// numberNonce returns the nonce for a number: 4 zeros, then the number.
-func (s *Sealer) numberNonce(n uint64) []byte {
-	nonce := s.nonce[:12]
-	clear(nonce[:4])
-	binary.LittleEndian.PutUint64(nonce[4:], n)
 	return nonce
 }
 
@@ -270,6 +288,10 @@ func (s *Sealer) open(b []byte, remember bool) ([]byte, wire.Verdict) {
 	}
 	c := classOf(h.Kind)
 	end := len(b) - Overhead(h.Kind) // where the seal begins
+	isFresh := h.Flags&wire.FlagFresh != 0 && c != membership
+	if isFresh {
+		end -= wire.FreshBytes
+	}
 	if end < wire.HeaderBytes {
 		return nil, wire.Short
 	}
@@ -278,6 +300,14 @@ func (s *Sealer) open(b []byte, remember bool) ([]byte, wire.Verdict) {
 		return nil, wire.NoKey
 	}
 	encrypted, nonce := b[wire.ClearBytes:end+wire.TagBytes], b[end+wire.TagBytes:]
+	var fresh uint64
+	if isFresh {
+		fresh = binary.LittleEndian.Uint64(nonce)
+		nonce = nonce[wire.FreshBytes:]
+		if fresh == 0 { // In a short tag, 0 means that the flag was not set.
+			return nil, wire.BadSeal
+		}
+	}
 	aead, number := s.keys[k].membership, h.Seq
 	var config *configuration
 	var from *sender
@@ -291,7 +321,7 @@ func (s *Sealer) open(b []byte, remember bool) ([]byte, wire.Verdict) {
 		if !s.Recorded && !s.inReach(config, from, &h, number) {
 			return nil, wire.BadNumber
 		}
-		aead, nonce = from.cipher(s, k, c, number), s.numberNonce(number)
+		aead, nonce = from.cipher(s, k, c, number), s.numberNonce(number, fresh)
 	}
 	if _, err := aead.Open(encrypted[:0], nonce, encrypted, b[:wire.ClearBytes]); err != nil {
 		return nil, wire.BadSeal
@@ -308,9 +338,9 @@ func (s *Sealer) open(b []byte, remember bool) ([]byte, wire.Verdict) {
 			return nil, wire.Replayed
 		}
 	}
-	s.opened.tag = 0
+	s.opened.tag = wire.ShortTag{}
 	if c == stream {
-		s.opened = openedStream{config: h.Config, sender: h.Sender, seq: h.Seq, tag: s.shortTag(k, b)}
+		s.opened = openedStream{config: h.Config, sender: h.Sender, seq: h.Seq, tag: s.shortTag(k, encrypted, fresh)}
 	}
 	wire.MarkOpened(b, end)
 	return b[:end:end], wire.OK

@@ -448,11 +448,10 @@ func TestKeyring(t *testing.T) {
 
 func TestClearDatagramBytes(t *testing.T) {
 	for sealed, clear := range map[int]int{
-		1472: 1448, // 8 of 1416 encrypted bytes are left unused
-		8972: 8872, // 84 of 8916
-		1400: 1384, // 64 of 1344 would be too many
-		1464: 1448, // nothing is left
-		512:  496,
+		1472: 1448, // nothing is left
+		8972: 8872, // 76 of 8908
+		1400: 1376, // 56 of 1336 would be too many
+		512:  488,
 	} {
 		if got := ClearDatagramBytes(sealed); got != clear {
 			t.Errorf("%d bytes: %d before they are sealed, want %d", sealed, got, clear)

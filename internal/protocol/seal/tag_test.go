@@ -9,11 +9,15 @@ import (
 // keptDatagram is a TagKeeper for one datagram.
 type keptDatagram struct {
 	bytes []byte
-	tag   uint64
+	tag   wire.ShortTag
 }
 
-func (d *keptDatagram) NoteSealed(_ uint64, _ wire.ProcessorID, _, tag uint64) { d.tag = tag }
-func (d *keptDatagram) RenewTags(renew func([]byte, uint64) uint64)            { d.tag = renew(d.bytes, d.tag) }
+func (d *keptDatagram) NoteSealed(_ uint64, _ wire.ProcessorID, _ uint64, tag wire.ShortTag) {
+	d.tag = tag
+}
+func (d *keptDatagram) RenewTags(renew func([]byte, wire.ShortTag) wire.ShortTag) {
+	d.tag = renew(d.bytes, d.tag)
+}
 
 func TestTagsShowChangesAcrossAKeyRotation(t *testing.T) {
 	old, next := Key{1}, Key{2}

@@ -114,6 +114,7 @@ func TestVectors(t *testing.T) {
 	from, to := v.sealer(t), v.sealer(t)
 	for _, d := range v.Datagrams {
 		if d.Clear != "" {
+			setFresh(from, unhex(t, d.Sealed)[2]&wire.FlagFresh != 0)
 			if got := sealed(from, unhex(t, d.Clear)); hex.EncodeToString(got) != d.Sealed {
 				t.Errorf("%s: sealed to\n%x, want\n%s", d.Name, got, d.Sealed)
 			}
@@ -141,7 +142,8 @@ func writeVectors(t *testing.T) {
 	c := vectorConfiguration{Epoch: 1_766_000_000_005, Representative: 1, Incarnation: 1_766_000_000_001}
 	v := &vectors{
 		Comment: "Test vectors for the section Encryption of docs/protocol.md. Bytes, and the tag, are in hexadecimal digits. " +
-			"The field check is 0 in clear. All nonces of 24 bytes are made from the same random bytes. The datagrams arrive in this order at a member that has the key and has opened nothing before.",
+			"The field check is 0 in clear. All nonces of 24 bytes are made from the same random bytes. A sender may choose any fresh bits but 0. " +
+			"The datagrams arrive in this order at a member that has the key and has opened nothing before.",
 		Cluster: 0x11223344556677, Key: fmt.Sprintf("%x", "a key for test vectors, no other"),
 		Random: fmt.Sprintf("%x", "nonces of 24 bytes: 1234"),
 	}
@@ -195,6 +197,11 @@ func (v *vectors) addDatagrams(t *testing.T) {
 	add("nack", in(wire.KindNack, 8), (&wire.Nack{Ranges: []wire.Range{{Stream: 1, Asked: 1, First: 3, Count: 2}}}).AppendTo(nil))
 	leave := add("leave", in(wire.KindLeave, 8), (&wire.Leave{Config: v.Configuration.id(), Incarnation: 9}).AppendTo(nil))
 	add("profile", in(wire.KindProfile, 8), (&wire.Profile{Proposal: v.Configuration.id(), Bytes: []byte("the kind with the highest number")}).AppendTo(nil))
+	setFresh(from, true)
+	freshStream := add("stream with fresh bits, as a repair", first, message)
+	add("the same again, with other fresh bits", first, message)
+	freshAck := add("ack with fresh bits", in(wire.KindAck, 8), (&wire.Ack{Sent: 12346, Digest: 40}).AppendTo(nil))
+	add("hello with fresh bits", in(wire.KindHello, 8), (&wire.Hello{Number: 1, Lists: []byte{1, 1}}).AppendTo(nil))
 
 	refuse := func(name string, verdict wire.Verdict, b []byte, at int, to ...byte) {
 		b = bytes.Clone(b)
@@ -222,4 +229,12 @@ func (v *vectors) addDatagrams(t *testing.T) {
 	refuse("ack, counter changed", wire.BadSeal, ack, len(ack)-8, 9)
 	refuse("leave, nonce changed", wire.BadSeal, leave, len(leave)-1, leave[len(leave)-1]^1)
 	refuse("leave, tag changed", wire.BadSeal, leave, len(leave)-40, leave[len(leave)-40]^1)
+	refuse("an ack with fresh bits that arrived before", wire.Replayed, freshAck, 0)
+	refuse("no room for fresh bits", wire.Short, freshStream[:95], 4, 95, 0)
+	refuse("the flag for fresh bits is cleared", wire.BadSeal, freshStream, 2, wire.FlagSealed)
+	refuse("the flag for fresh bits is added", wire.BadSeal, stream, 2, wire.FlagSealed|wire.FlagFresh)
+	refuse("stream, low half of the fresh bits changed", wire.BadSeal, freshStream, len(freshStream)-8, freshStream[len(freshStream)-8]^1)
+	refuse("stream, high half of the fresh bits changed", wire.BadSeal, freshStream, len(freshStream)-1, freshStream[len(freshStream)-1]^1)
+	refuse("stream, fresh bits of 0", wire.BadSeal, freshStream, len(freshStream)-8, make([]byte, wire.FreshBytes)...)
+	refuse("ack, fresh bits changed", wire.BadSeal, freshAck, len(freshAck)-16, freshAck[len(freshAck)-16]^1)
 }

@@ -12,8 +12,9 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-HEADER, CLEAR, TAG, KINDS, SEALED = 72, 40, 16, 15, 1
-STREAM, ACK, NACK = 1, 2, 3
+HEADER, CLEAR, TAG, KINDS = 72, 40, 16, 16
+SEALED, FRESH = 1, 2
+STREAM, ACK, NACK, HELLO = 1, 2, 3, 16
 PER_KEY = 1 << 23
 
 
@@ -61,13 +62,17 @@ def open_datagram(b, v, seen):
         return "not_sealed", None
     if not 1 <= kind <= KINDS:
         return "bad_kind", None
-    nonce_size = {STREAM: 0, ACK: 8, NACK: 8}.get(kind, 24)
-    end = len(b) - TAG - nonce_size
+    nonce_size = {STREAM: 0, ACK: 8, NACK: 8, HELLO: 8}.get(kind, 24)
+    fresh_size = 8 if flags & FRESH and nonce_size != 24 else 0
+    end = len(b) - TAG - fresh_size - nonce_size
     if end < HEADER:
         return "short", None
     if key_id != int(v["key_id"], 16):
         return "no_key", None
-    cluster_key, nonce = bytes.fromhex(v["key"]), b[end + TAG:]
+    cluster_key, nonce = bytes.fromhex(v["key"]), b[end + TAG + fresh_size:]
+    fresh = int.from_bytes(b[end + TAG:end + TAG + fresh_size], "little")
+    if fresh_size and not fresh:
+        return "bad_seal", None
     if nonce_size == 24:
         key = derive(cluster_key, b"membership", struct.pack("<Q", cluster))
         aead, nonce = ChaCha20Poly1305(hchacha20(key, nonce[:16])), bytes(4) + nonce[16:]
@@ -81,7 +86,7 @@ def open_datagram(b, v, seen):
             return "bad_number", None
         label = b"stream" if kind == STREAM else b"ack"
         aead = AESGCM(sender_key(cluster_key, v, config, members[0], label, number // PER_KEY))
-        nonce = bytes(4) + struct.pack("<Q", number)
+        nonce = struct.pack("<III", fresh % 2**32, number % 2**32, (fresh ^ number) >> 32)
     try:
         body = aead.decrypt(nonce, b[CLEAR:end + TAG], b[:CLEAR])
     except InvalidTag:
@@ -91,7 +96,7 @@ def open_datagram(b, v, seen):
             return "replayed", None
         seen.add((sender, number))
     header = bytearray(b[:CLEAR])
-    header[2] &= ~SEALED
+    header[2] &= ~(SEALED | FRESH)
     struct.pack_into("<H", header, 4, end)
     struct.pack_into("<I", header, 8, 0)
     return "ok", bytes(header) + body
@@ -122,7 +127,7 @@ def main(path):
         if verdict == "ok":
             check(d["name"], clear.hex(), d["clear"])
             b = bytes.fromhex(d["sealed"])
-            if b[1] not in (STREAM, ACK, NACK):
+            if b[1] not in (STREAM, ACK, NACK, HELLO):
                 nonce = derive(cluster_key, b"nonce", bytes.fromhex(v["random"]) + b[:CLEAR] + clear[CLEAR:], 24)
                 check("nonce of " + d["name"], nonce.hex(), b[-24:].hex())
     print(f"{done} checks, {failed} failed")
