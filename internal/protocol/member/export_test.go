@@ -19,7 +19,6 @@ func (m *Machine) Phase() string                     { return m.phase.String() }
 func (m *Machine) Seen() *wire.ConfigID              { return &m.current.seen }
 func (m *Machine) RowVersion() uint32                { return m.hearing.row.version }
 func (m *Machine) LoseTrains(now int64) (isNew bool) { return m.pathSizes.avoidTrains(now) }
-func (m *Machine) Version() uint8                    { return m.formation.attempt.version }
 func (m *Machine) NumPeers() int                     { return len(m.neighbours.list) }
 
 // LongestRow returns the number of processors in the longest row that is kept.
