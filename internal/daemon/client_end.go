@@ -70,14 +70,14 @@ func (c *client) endRequests(err error) {
 // endWithDaemon disconnects the client because the processor or the server has ended.
 //
 // StatusClosed tells a program that it has got all events, so the bye waits for those in the queue. If the time runs out,
-// endEvents comes first with StatusSlow. Corosync's libraries must learn at once that this host has left, as with
-// Corosync, so they only get finishTimeout after their bye.
+// endEvents comes first with StatusSlow.
 func (c *client) endWithDaemon() {
 	reason := context.Cause(c.s.ended)
 	if reason == nil || reason == evs.ErrClosed || c.s.sealing.Load() {
 		reason = errEnded
 	}
-	if c.canSend() && !c.isCPG && c.events.bytes.Load() > 0 {
+	awaitsQuorum := c.canSend() && c.isCPG && c.s.corosync.Undecided() // No decision can come any more, so those events stay undelivered.
+	if c.canSend() && !awaitsQuorum && c.events.bytes.Load() > 0 {
 		c.seal()         // A daemon that fails has not done that.
 		c.handle.Close() // The processor of an admin socket may go on, and would add events.
 		c.events.awaitEmpty(time.Now().Add(backlogTimeout))

@@ -320,7 +320,7 @@ func TestLostBacklogOfLibcpgIsLoggedAndCounted(t *testing.T) {
 		defer operator.Close()
 		operator.Command(testContext(t), "stop") // The bye may come before the answer.
 		began := time.Now()
-		if a := x.readAnswer(); a.Status != ipc.StatusClosed || time.Since(began) >= finishTimeout {
+		if a := x.readAnswer(); a.Status != ipc.StatusSlow || time.Since(began) >= backlogTimeout {
 			t.Errorf("the library gets %+v after %v", a, time.Since(began))
 		}
 		if err := operator.WaitEnd(testContext(t)); err != errStopLost {

@@ -56,27 +56,7 @@ func TestTryDoesNotStarveBesideAFlood(t *testing.T) {
 	for _, c := range []struct{ flood, try int }{{10_000, 64}, {10_000, 1 << 20}, {1 << 20, 64}, {100_000, 200_000}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			withBothTransports(t, func(t *testing.T, r *rig) {
-				const readerPause = 800 * time.Nanosecond // for each byte, which gives 10 Mbit/s
-				reader, err := r.p.Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock})
-				must(t, err)
-				to := []evs.Group{numberedGroup(1)}
-				must(t, reader.Join(testContext(t), to...))
-				h := r.dial(evs.HandleOptions{})
-				ctx, cancel := context.WithCancel(testContext(t))
-				var others sync.WaitGroup
-				defer others.Wait()
-				defer cancel()
-				others.Go(func() {
-					for e := range reader.Events(ctx) {
-						time.Sleep(time.Duration(len(e.Payload)) * readerPause)
-					}
-				})
-				others.Go(func() {
-					for payload := make([]byte, c.flood); ctx.Err() == nil; {
-						h.McastGroups(ctx, evs.Agreed, to, payload)
-					}
-				})
-				time.Sleep(100 * time.Millisecond)
+				h, to := floodBesideASlowReader(t, r, c.flood)
 				payload := make([]byte, c.try)
 				for range 2 {
 					for refusals := 0; h.TryMcastGroups(evs.Agreed, to, payload) != nil; refusals++ {
@@ -86,8 +66,55 @@ func TestTryDoesNotStarveBesideAFlood(t *testing.T) {
 						time.Sleep(10 * time.Millisecond)
 					}
 				}
-				must(t, h.McastGroups(ctx, evs.Agreed, to, payload))
+				must(t, h.McastGroups(testContext(t), evs.Agreed, to, payload))
 			})
 		})
 	}
+}
+
+// Work takes no simulated time, so any time that passes in a call is sleep.
+func TestShortTryNeverSleepsBesideAFlood(t *testing.T) {
+	for _, flood := range []int{1000, 300_000} {
+		t.Run(fmt.Sprint(flood), func(t *testing.T) {
+			withBothTransports(t, func(t *testing.T, r *rig) {
+				h, to := floodBesideASlowReader(t, r, flood)
+				for sent, tries := 0, 0; sent < 20; tries++ {
+					began := time.Now()
+					if h.TryMcastGroups(evs.Agreed, to, make([]byte, 200)) == nil {
+						sent++
+					}
+					if slept := time.Since(began); slept > 0 || tries == 5000 {
+						t.Fatalf("try %d has slept for %v of simulated time; %d have succeeded", tries, slept, sent)
+					}
+					time.Sleep(5 * time.Millisecond)
+				}
+			})
+		})
+	}
+}
+
+// floodBesideASlowReader returns a handle that floods some groups until the test ends. Their reader takes 10 Mbit/s.
+func floodBesideASlowReader(t *testing.T, r *rig, size int) (h *evs.Handle, to []evs.Group) {
+	const readerPause = 800 * time.Nanosecond // for each byte
+	reader, err := r.p.Handle(evs.HandleOptions{WhenFull: evs.OverflowBlock})
+	must(t, err)
+	to = []evs.Group{numberedGroup(1)}
+	must(t, reader.Join(testContext(t), to...))
+	h = r.dial(evs.HandleOptions{})
+	ctx, cancel := context.WithCancel(testContext(t))
+	var others sync.WaitGroup
+	t.Cleanup(others.Wait)
+	t.Cleanup(cancel)
+	others.Go(func() {
+		for e := range reader.Events(ctx) {
+			time.Sleep(time.Duration(len(e.Payload)) * readerPause)
+		}
+	})
+	others.Go(func() {
+		for payload := make([]byte, size); ctx.Err() == nil; {
+			h.McastGroups(ctx, evs.Agreed, to, payload)
+		}
+	})
+	time.Sleep(100 * time.Millisecond)
+	return h, to
 }

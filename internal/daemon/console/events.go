@@ -34,14 +34,15 @@ type Record struct {
 
 // Message is a delivered message. Sender, Incarnation and Number identify it.
 type Message struct {
-	Sender      evs.ProcessorID `json:"sender"` // ID of the processor that sent the message
-	Incarnation uint64          `json:"incarnation"`
-	Number      uint64          `json:"number"` // sequence number of the message, which identifies it together with Sender and Incarnation
-	Origin      uint16          `json:"origin"` // number that identifies the sending handle among those of its processor
-	Guarantee   string          `json:"guarantee"`
-	Groups      []string        `json:"groups"`           // names of the groups to which the message was sent
-	Text        *string         `json:"text,omitempty"`   // the message's payload, if it is valid UTF-8
-	Base64      *string         `json:"base64,omitempty"` // the message's payload in Base64, if it is not valid UTF-8
+	Sender      evs.ProcessorID   `json:"sender"` // ID of the processor that sent the message
+	Incarnation uint64            `json:"incarnation"`
+	Number      uint64            `json:"number"` // sequence number of the message, which identifies it together with Sender and Incarnation
+	Origin      uint16            `json:"origin"` // number that identifies the sending handle among those of its processor
+	Guarantee   string            `json:"guarantee"`
+	Groups      []string          `json:"groups"`           // names of the groups to which the message was sent
+	Text        *string           `json:"text,omitempty"`   // the message's payload, if it is valid UTF-8
+	Base64      *string           `json:"base64,omitempty"` // the message's payload in Base64, if it is not valid UTF-8
+	Gap         []evs.ProcessorID `json:"gap,omitempty"`    // only from `recv`: IDs of the processors of which it may have missed messages since the last one
 }
 
 // Change is a new configuration, and the difference to the one before.

@@ -45,9 +45,10 @@ func (e endError) Error() string   { return e.reason.Error() }
 func (e endError) Unwrap() []error { return []error{e.reason, ErrClosed} }
 
 var (
-	errDaemonEnded error = endError{errors.New("evs: the daemon has ended")}
-	errNoDaemon          = errors.New("evs: no daemon listens")
-	errDaemonFull        = errors.New("evs: daemon: too many clients")
+	errDaemonEnded    error = endError{errors.New("evs: the daemon has ended")}
+	errDaemonVanished       = fmt.Errorf("%w without notice, so its last events and messages may be lost: %w", errDaemonEnded, io.ErrUnexpectedEOF)
+	errNoDaemon             = errors.New("evs: no daemon listens")
+	errDaemonFull           = errors.New("evs: daemon: too many clients")
 )
 
 // lateError is the end of Dial's deadline at a daemon that starts or hangs. A deadline that had passed before the call is
@@ -125,9 +126,13 @@ func withDetails(err error, text []byte) error {
 
 // answerError returns the handle's error for one from reading an answer.
 func answerError(err error) error {
-	switch {
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET):
+	if isHangUp(err) {
 		return errDaemonEnded
 	}
 	return fmt.Errorf("evs: daemon: %w", err)
+}
+
+// isHangUp reports whether a read has failed because the daemon has closed the socket.
+func isHangUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }

@@ -16,9 +16,10 @@ import (
 //     room for its retry. So an event loop that has a connection to itself does not wait.
 //   - A message that is longer than the whole ring or socket is begun when the daemon has read everything before it. The
 //     daemon then reads it even while the cluster is busy, as it does for the C libraries.
-//   - If a part is left all the same, the send waits briefly for the daemon to read, and otherwise withdraws the message.
-//   - If it has waited in vain behind other records, the room is reserved for it while it is retried. Reserving at once would
-//     stop a flood until each next try. Now that costs the flood little, because the daemon is known to have a backlog.
+//   - If a part is left all the same, a long send waits briefly for the daemon to read, and otherwise withdraws the message.
+//     A short one never waits.
+//   - If it has failed behind other records, the room is reserved for it while it is retried. That stops a flood until
+//     the next try. So the daemon keeps half of the ring for overdrawing, which is enough beside all but long messages.
 //
 // A ring as long as the longest message would avoid the wait for the daemon. But all of such a ring would become resident,
 // because even short messages use each of its pages in turn. And some connections have no ring at all.
@@ -84,13 +85,21 @@ func (o *outgoing) hold(size int) {
 	}
 }
 
-// finishTry decides about the message of a send that must not block, whose record of size bytes is the last in buf. isAlone
-// says whether it is the only one there. The lock is held, except while it sleeps.
-func (o *outgoing) finishTry(size, mark int, isAlone bool) error {
-	if isAlone && o.copied == 0 {
+// finishTry decides about the message of a send that must not block, whose record of size bytes is the last in buf, from
+// the index start on. The lock is held, except while it sleeps.
+func (o *outgoing) finishTry(size, start, mark int) error {
+	isAlone := start == 0
+	switch {
+	case isAlone && o.copied == 0:
 		o.groups = o.groups[:0]
 		o.endRound()
-	} else {
+	case size+ipc.TrailerBytes <= wholeWriteBytes && o.copied <= start:
+		o.groups = o.groups[:0]
+		o.buf = o.buf[:start]
+		if time.Since(o.refusedAt) < tryPatience { // Slower retries would stop the flood, and still come after the lapse.
+			o.reserve(size)
+		}
+	default:
 		ctx, cancel := context.WithTimeout(context.Background(), time.Duration(max(size>>20, 1))*tryPatience)
 		defer cancel()
 		if err := o.awaitWritten(ctx, mark); err != context.DeadlineExceeded {
@@ -101,6 +110,7 @@ func (o *outgoing) finishTry(size, mark int, isAlone bool) error {
 		}
 	}
 	o.turns.refused |= kindOf(size, false)
+	o.refusedAt = time.Now()
 	return ErrQueueFull
 }
 

@@ -167,10 +167,11 @@ func TestReservationLapsesWithoutARetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRingRig(t)
 		first := r.start(t.Context(), 2*testRingBytes)
-		r.turns.overtaken = ^kinds(0)
-		request := ipc.Request{Op: ipc.OpMcast, Groups: oneGroup}
-		if _, err := r.mcast(t.Context(), false, &request, nil, ipc.RequestSize(len(oneGroup), 0)); err != ErrQueueFull {
-			t.Fatalf("a message behind a long one that the daemon does not read: %v", err)
+		for _, wantsReservation := range []bool{false, true} { // Only a retry shows that the program will use the room.
+			r.turns.overtaken = ^kinds(0)
+			if err := r.try(0); err != ErrQueueFull || (r.reserved != 0) != wantsReservation {
+				t.Fatalf("a message behind a long one that the daemon does not read: %v; reserved: %b", err, r.reserved)
+			}
 		}
 		r.messages()
 		testenv.Must(t, <-first)
