@@ -1,6 +1,7 @@
-/** @import { Abortable, Connection, ConnectOptions, Event, Groups } from './stampede.d.ts' */
+/** @import { Abortable, Connection, ConnectOptions, Data, Event, Groups } from './stampede.d.ts' */
 /** @import { Answer } from './records.js' */
 import { addAbortListener } from 'node:events';
+import { isAnyArrayBuffer } from 'node:util/types';
 import { closedError, StampedeError } from './errors.js';
 import { Inbox } from './inbox.js';
 import { decodeGroups, encodeGroups, encodeHello, encodeMessage, encodeRequest, FLUSH, JOIN, LEAVE } from './records.js';
@@ -32,7 +33,7 @@ export async function connect(options = {}) {
     return newConnection(requests, inbox, welcome, groupChanges);
   } catch (error) {
     requests.abort(closedError());
-    inbox.destroy();
+    inbox.close();
     if (!(error instanceof DOMException && error.name === 'TimeoutError')) throw error;
     throw new StampedeError('UNAVAILABLE', 'the daemon has not answered: run stampede status to see why', error);
   }
@@ -49,6 +50,8 @@ export async function connect(options = {}) {
 function newConnection(requests, inbox, { processor, incarnation, origin, maxMessage, maxGroups }, groupChanges) {
   /** @type {Set<string>} */
   const joined = new Set();
+  /** @type {Map<string, number>} the positions of the last leaves that the receivers have yet to reach, oldest first */
+  const leftAt = new Map();
   /** @type {{ groups: Groups, encoded: Buffer } | undefined} the last group that was sent to */
   let destination;
   /** @type {Promise<void> | undefined} */
@@ -62,14 +65,39 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
 
   /**
    * Messages can still come after a leave. With group changes they count, up to the event that marks the leave.
+   * Otherwise they are dropped, even after a new join.
    * @param {Event} event
+   * @param {number} position
    */
-  const isWanted = (event) => event.type !== 'message' || groupChanges || event.groups.some((name) => joined.has(name));
-  /** @param {Event} event */
-  const isWantedMessage = (event) => event.type === 'message' && isWanted(event);
+  function isWanted(event, position) {
+    if (leftAt.size > 0) forgetLeaves(position);
+    return event.type !== 'message' || groupChanges || event.groups.some((name) => joined.has(name) && !leftAt.has(name));
+  }
+  /** @type {typeof isWanted} */
+  const isWantedMessage = (event, position) => event.type === 'message' && isWanted(event, position);
+
+  /** @param {number} position */
+  function forgetLeaves(position) {
+    for (const [name, at] of leftAt) {
+      if (at > position) break;
+      leftAt.delete(name);
+    }
+  }
 
   /**
-   * @param {(event: Event) => boolean} wants
+   * @param {readonly string[]} names
+   * @param {number} position
+   */
+  function noteLeave(names, position) {
+    for (const name of names) {
+      leftAt.delete(name);
+      leftAt.set(name, position);
+    }
+    forgetLeaves(inbox.position);
+  }
+
+  /**
+   * @param {typeof isWanted} wants
    * @param {Abortable} [options]
    */
   const take = (wants, options) => abortable(options?.signal, (resolve, reject) => inbox.take({ wants, resolve, reject }));
@@ -83,8 +111,12 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   const changeGroups = (op, groups, options) => abortable(options?.signal, (resolve, reject) => {
     if (typeof options === 'string') throw new TypeError('several groups must be in an array');
     const encoded = encodeGroups(groups, maxGroups);
-    requests.ask(encodeRequest(op, encoded), resolve, reject);
-    for (const name of decodeGroups(encoded)) {
+    const names = decodeGroups(encoded);
+    requests.ask(encodeRequest(op, encoded), (/** @type {Answer} */ answer) => {
+      if (op === LEAVE) noteLeave(names, answer.number);
+      resolve(undefined);
+    }, reject);
+    for (const name of names) {
       if (op === JOIN) joined.add(name);
       else joined.delete(name);
     }
@@ -108,7 +140,7 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   async function close(signal) {
     using _ = signal && addAbortListener(signal, () => requests.abort(closedError()));
     inbox.close();
-    await requests.close().finally(() => inbox.destroy());
+    await requests.close();
   }
 
   return {
@@ -131,9 +163,19 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   };
 }
 
-/** @param {string | ArrayBufferView | ArrayBuffer} data */
+/** @param {Data | readonly Data[]} data */
 function bytesOf(data) {
+  return Array.isArray(data) ? Buffer.concat(Array.from(data, bytesOfPart)) : bytesOfPart(data);
+}
+
+/**
+ * Buffer.from would turn lists and records into zeros.
+ * @param {unknown} data
+ */
+function bytesOfPart(data) {
   if (data instanceof Uint8Array) return data;
   if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength);
-  return Buffer.from(/** @type {string} */ (data)); // It also takes an ArrayBuffer, and refuses what has no bytes.
+  if (typeof data === 'string') return Buffer.from(data);
+  if (isAnyArrayBuffer(data)) return new Uint8Array(data);
+  throw new TypeError('a message must be a string, a Buffer, another view, an ArrayBuffer, or an array of these');
 }

@@ -6,7 +6,7 @@ import { Queue } from './waiting.js';
 
 /**
  * @typedef {object} Receiver
- * @property {(event: Event) => boolean} wants says which events it takes; it drops the others before the first of them
+ * @property {(event: Event, position: number) => boolean} wants says which events it takes; it drops the others before the first of them
  * @property {(event: any) => void} resolve
  * @property {(error: Error) => void} reject
  */
@@ -25,12 +25,12 @@ export class Inbox {
   });
 
   #decoder = new EventDecoder();
-  /** @type {Queue<Event>} */
+  /** @type {Queue<{ event: Event, position: number }>} */
   #events = new Queue();
+  #readBytes = 0; // of all events so far
   /** @type {Queue<Receiver>} */
   #receivers = new Queue();
   #behind = false; // whether events of an earlier read are still in the queue
-  #closed = false;
   /** @type {((answer: Answer) => void) | undefined} takes the first record, which is no event */
   #onAttached;
   /** @type {PromiseWithResolvers<StampedeError | undefined>} */
@@ -41,6 +41,11 @@ export class Inbox {
   /** Resolves when the socket has ended, to an error if an event was malformed. */
   get ended() {
     return this.#ended.promise;
+  }
+
+  /** The position of the next event, which is the number of bytes of all earlier ones. */
+  get position() {
+    return this.#events.first?.position ?? this.#readBytes;
   }
 
   /**
@@ -75,9 +80,10 @@ export class Inbox {
     if (this.#onAttached) {
       this.#onAttached(new Answer(record));
       this.#onAttached = undefined;
-    } else if (!this.#closed) {
+    } else {
       const event = this.#decoder.decode(record);
-      if (event) this.#events.push(event);
+      if (event) this.#events.push({ event, position: this.#readBytes });
+      this.#readBytes += record.length + (-record.length & 7);
     }
   }
 
@@ -91,8 +97,9 @@ export class Inbox {
 
   #serve() {
     while (this.#receivers.first && this.#events.first) {
-      const event = /** @type {Event} */ (this.#events.shift());
-      if (this.#receivers.first.wants(event)) this.#receivers.shift()?.resolve(event);
+      const { event, position } = this.#events.first;
+      this.#events.shift();
+      if (this.#receivers.first.wants(event, position)) this.#receivers.shift()?.resolve(event);
     }
     if (this.#events.first) return;
     if (this.#behind) this.#socket.resume();
@@ -109,15 +116,11 @@ export class Inbox {
     this.#serve();
   }
 
-  /** Makes receivers fail at once. It goes on reading, so that a stopping daemon does not wait for this program. */
+  /** Makes receivers fail at once. The end of the socket tells a stopping daemon that this program waits only for its bye. */
   close() {
-    this.#closed = true;
     this.#events = new Queue();
     this.#error = closedError();
     this.#serve();
-  }
-
-  destroy() {
     this.#socket.destroy();
   }
 }

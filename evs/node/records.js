@@ -163,6 +163,10 @@ export class Answer {
     return this.#record.subarray(24);
   }
 
+  get number() {
+    return Number(this.#record.readBigUInt64LE(16));
+  }
+
   /** Whether a bye says that accepted messages may be lost. */
   get mayHaveLost() {
     return (this.#record[5] & MAY_HAVE_LOST) !== 0;
@@ -218,7 +222,7 @@ export class EventDecoder {
     }
     return {
       type: 'message',
-      data: record.subarray(start),
+      data: /** @type {Buffer<ArrayBuffer>} */ (record.subarray(start)),
       groups: this.#groups,
       guarantee,
       sender: record.readUInt32LE(24),

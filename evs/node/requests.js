@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import { closedError, errorOf, StampedeError } from './errors.js';
-import { Answer, BYE, FLUSH, HELLO, MCAST, opOf, setID } from './records.js';
+import { Answer, BYE, FLUSH, HELLO, LEAVE, MCAST, opOf, setID } from './records.js';
 import { RecordSocket } from './socket.js';
 import { Queue } from './waiting.js';
 
@@ -14,7 +14,7 @@ const BATCH_BYTES = 32 << 10;
  * @typedef {object} Call
  * @property {Buffer} record
  * @property {number} serial counts the calls
- * @property {(answer: any) => void} resolve gets the answer only if that is the welcome
+ * @property {(answer: any) => void} resolve gets the answer only for a hello or a leave
  * @property {(error: Error) => void} reject
  */
 
@@ -140,7 +140,7 @@ export class Requests {
     }
     if (answer.op === MCAST) this.#accepted = call.serial;
     if (answer.op === FLUSH) this.#secured = Math.max(this.#secured, call.serial);
-    call.resolve(answer.op === HELLO ? answer : undefined);
+    call.resolve(answer.op === HELLO || answer.op === LEAVE ? answer : undefined);
   }
 
   /**

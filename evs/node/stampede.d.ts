@@ -32,6 +32,9 @@ export interface SendOptions extends Abortable {
 /** One group or several. A name has at most 32 bytes in UTF-8. */
 export type Groups = string | readonly string[];
 
+/** The bytes of a message. A string is sent in UTF-8. */
+export type Data = string | ArrayBufferView | ArrayBufferLike;
+
 /** A connection is one life: after its end, connect again. Its requests take effect in the order of the calls. */
 export interface Connection extends AsyncIterable<Event> {
   /** The id of the daemon's processor, which is Message.sender of this connection's messages. */
@@ -45,14 +48,14 @@ export interface Connection extends AsyncIterable<Event> {
 
   /** Joins groups. All their later messages arrive. An abort does not undo the join. */
   join(groups: Groups, options?: Abortable): Promise<void>;
-  /** Leaves groups. Their unread messages are dropped, except with groupChanges. An abort does not undo the leave. */
+  /** Leaves groups. Their unread messages are dropped for good, except with groupChanges. An abort does not undo the leave. */
   leave(groups: Groups, options?: Abortable): Promise<void>;
   /**
    * Sends a copy of data, and resolves when the daemon has accepted it. That takes longer while the cluster is
    * congested. If the signal or the connection's end interrupts that wait, a message that has begun to leave the
-   * process may still be delivered.
+   * process may still be delivered. The parts of an array form one message.
    */
-  send(groups: Groups, data: string | ArrayBufferView | ArrayBuffer, options?: SendOptions): Promise<void>;
+  send(groups: Groups, data: Data | readonly Data[], options?: SendOptions): Promise<void>;
   /** Resolves when all earlier messages have their place in the order. */
   flush(options?: Abortable): Promise<void>;
   /** Returns the next message, and drops the other events before it. An abort loses no message. */
@@ -75,7 +78,7 @@ export type Event = Message | Configuration | GroupChange;
 export interface Message {
   type: 'message';
   /** It shares its memory with other messages, so copy it to transfer it to a worker. */
-  data: Buffer;
+  data: Buffer<ArrayBuffer>;
   groups: readonly string[];
   guarantee: Guarantee;
   /** The id of the sending processor. */

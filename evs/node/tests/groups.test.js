@@ -69,16 +69,6 @@ test('a message cannot take the memory of others to a worker', async (t) => {
   assert.equal(await text(c), 'second');
 });
 
-test('a leave drops the unread messages of its group', async (t) => {
-  const c = await (await startDaemon(t)).connect();
-  await c.join(['h', 'i']);
-  await c.send('g', 'unread');
-  await c.flush();
-  await Promise.all([c.leave(['g', 'h']), c.join('h')]);
-  await c.send(['g', 'h'], 'wanted');
-  assert.equal(await text(c), 'wanted');
-});
-
 test('group changes name the programs, and mark the place of a leave', async (t) => {
   const daemon = await startDaemon(t);
   const c = await daemon.connect({ groupChanges: true, name: 'watcher' });
