@@ -1,4 +1,4 @@
-"""Closes the blocking objects at exit, after all code that may still use them, such as the flush of a log handler."""
+"""Closes objects at exit, after all code that may still use them, such as the flush of a log handler."""
 
 from __future__ import annotations
 
