@@ -102,6 +102,6 @@ func ask(h *evs.Handle) error {
 		times[i] = time.Since(sent)
 	}
 	slices.Sort(times)
-	fmt.Println("median round trip:", times[roundTrips/2])
-	return nil
+	_, err := fmt.Println("median round trip:", times[roundTrips/2])
+	return err
 }

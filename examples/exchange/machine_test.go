@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -127,6 +128,19 @@ func (c *cluster) want(got, format string, args ...any) {
 	if want := fmt.Sprintf(format, args...); got != want {
 		c.t.Errorf("got\n%swant\n%s", got, want)
 	}
+}
+
+func TestClientsFailWithTheirOutput(t *testing.T) {
+	simulate(t, func(c *cluster) {
+		ctx := c.t.Context()
+		reader, closed := io.Pipe()
+		reader.Close()
+		for i, err := range []error{send(ctx, c.options, closed, "book"), follow(ctx, c.options, closed, feedTopic), load(ctx, c.options, closed, 1, 1)} {
+			if !errors.Is(err, io.ErrClosedPipe) {
+				c.t.Errorf("client %d: %v", i, err)
+			}
+		}
+	})
 }
 
 // Orders trade by price, and then by age. What is left expires without a further command.
