@@ -63,6 +63,19 @@ func TestWrongMessages(t *testing.T) {
 	}
 }
 
+func TestSendCopiesItsMessage(t *testing.T) {
+	w := newWorld(t, 1, 1, small).form()
+	n, buffer := w.nodes[0], []byte("sent")
+	if _, err := n.Send(engine.Agreed, buffer); err != nil {
+		t.Fatal(err)
+	}
+	clear(buffer)
+	w.must("the delivery", time.Second, func() bool { return len(n.delivered) > 0 })
+	if got := n.delivered[0].Payload; string(got) != "sent" {
+		t.Errorf("got %q", got)
+	}
+}
+
 // A processor whose settings differ stays outside, and both sides can tell why.
 func TestSettingsDiffer(t *testing.T) {
 	for want, change := range map[string]func(*engine.Config){

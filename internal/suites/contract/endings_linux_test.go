@@ -1,10 +1,10 @@
-package endings
+package contract
 
 import (
 	"flag"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,14 +14,6 @@ import (
 )
 
 var seed = flag.Uint64("seed", rand.Uint64(), "seed of the endings, lengths and counts")
-
-func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == goSenderVerb {
-		os.Exit(runGoSender(os.Args[2:]))
-	}
-	testenv.RealPackage()
-	os.Exit(rig.Run(m))
-}
 
 // An ending is what happens to a sender. The programs know these words, too.
 type ending string
@@ -55,35 +47,33 @@ func draw(random *rand.Rand, e ending, idle bool) trial {
 	return trial{ending: e, idle: idle, size: size, count: 1 + random.IntN(maxCount)}
 }
 
-// Each client has a flood with its first ending, and one other trial.
-func TestSuccessfulSendsArrive(t *testing.T) {
-	testenv.NotShort(t)
-	forEachClient(t, func(c client, random *rand.Rand) []trial {
-		other := c.endings[random.IntN(len(c.endings))]
-		return []trial{draw(random, c.endings[0], false), draw(random, other, random.IntN(2) == 0)}
-	})
+// newRandom returns numbers that depend on the seed and the test.
+func newRandom(t *testing.T) *rand.Rand {
+	return rand.New(rand.NewPCG(*seed, uint64(crc32.ChecksumIEEE([]byte(t.Name())))))
+}
+
+// successfulSendsArrive runs a flood with the client's first ending, and one other trial.
+func successfulSendsArrive(t *testing.T, c client) {
+	p, random := newPair(t, c), newRandom(t)
+	other := c.endings[random.IntN(len(c.endings))]
+	judge(t, p, draw(random, c.endings[0], false))
+	judge(t, p, draw(random, other, random.IntN(2) == 0))
 }
 
 func TestSuccessfulSendsArriveWithEachEnding(t *testing.T) {
 	testenv.Long(t)
-	forEachClient(t, func(c client, random *rand.Rand) (all []trial) {
-		for _, e := range c.endings {
-			for _, idle := range []bool{true, false, false, false} {
-				all = append(all, draw(random, e, idle))
-			}
-		}
-		return all
-	})
-}
-
-func forEachClient(t *testing.T, trials func(client, *rand.Rand) []trial) {
 	t.Logf("-seed %d", *seed)
-	for i, c := range clients {
-		t.Run(c.name, func(t *testing.T) {
+	for _, r := range rows {
+		if len(r.client.endings) == 0 {
+			continue
+		}
+		t.Run(r.testName(), func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, c)
-			for _, tr := range trials(c, rand.New(rand.NewPCG(*seed, uint64(i)))) {
-				judge(t, p, tr)
+			p, random := newPair(t, r.client), newRandom(t)
+			for _, e := range r.client.endings {
+				for _, idle := range []bool{true, false, false, false} {
+					judge(t, p, draw(random, e, idle))
+				}
 			}
 		})
 	}

@@ -1,4 +1,4 @@
-package endings
+package contract
 
 import (
 	"encoding/binary"
@@ -17,71 +17,89 @@ import (
 
 // A client is a way to send and to receive.
 type client struct {
-	name     string
-	build    func(*testing.T) []string // returns the command of its program
+	build    builder // of its [program]
+	probe    builder // of its [probe]
 	endings  []ending
 	inFlight int  // how many sends the program has begun at most, and not recorded
 	confirms bool // whether each send waits for the daemon's answer
 	shell    bool // whether the program is stampede send, which reads its messages and prints its count
-	embedded bool // whether the program is the sending host's processor
+	embedded bool // whether the program is the sending host's processor, or the service's replica
+	service  bool // whether it talks to a service
 	corosync bool // whether it needs daemons that stand in for Corosync
 }
 
 var allEndings = []ending{daemonStops, terminated, exits, execs, closes, disconnected}
 
-var clients = []client{
-	{name: "Go", build: goSender("rings"), endings: allEndings, inFlight: 1},
-	{name: "SocketOnly", build: goSender("socket"), endings: allEndings, inFlight: 1},
-	{name: "embedded", build: goSender("embedded"), endings: []ending{closes}, embedded: true},
-	{name: "libevs", build: buildWithLibevs, endings: allEndings, inFlight: 1},
-	{name: "libcpg", build: buildWithLibcpg, endings: allEndings, inFlight: 1, corosync: true},
-	{name: "Python", build: pythonSender("blocking"), endings: allEndings, inFlight: 1},
-	{name: "asyncio", build: pythonSender("asyncio"), endings: allEndings, inFlight: 1},
-	{name: "Node.js", build: nodeSender, endings: allEndings, inFlight: 16, confirms: true},
-	{name: "shell", build: shellSender, endings: []ending{daemonStops, terminated, exits, disconnected}, inFlight: 1, shell: true},
-}
+var (
+	goClient   = client{build: goSender("rings"), probe: goProbe("rings"), endings: allEndings, inFlight: 1}
+	socketOnly = client{build: goSender("socket"), probe: goProbe("socket"), endings: allEndings, inFlight: 1}
+	embedded   = client{build: goSender("embedded"), probe: goProbe("embedded"), endings: []ending{closes}, embedded: true}
+	libevs     = client{build: withLibevs("sender"), probe: withLibevs("probe"), endings: allEndings, inFlight: 1}
+	libcpg     = client{build: withLibcpg("sender"), probe: withLibcpg("probe"), endings: allEndings, inFlight: 1, corosync: true}
+	python     = client{build: pythonSender("blocking"), probe: pythonProbe("blocking"), endings: allEndings, inFlight: 1}
+	asyncio    = client{build: pythonSender("asyncio"), probe: pythonProbe("asyncio"), endings: allEndings, inFlight: 1}
+	node       = client{build: withNode("sender.js"), probe: withNode("probe.js"), endings: allEndings, inFlight: 16, confirms: true}
+	shell      = client{build: shellSender, endings: []ending{daemonStops, terminated, exits, disconnected}, inFlight: 1, shell: true}
+	otherVerb  = client{build: shellSender, shell: true}
+)
+
+func ownReplica(kind string) client { return client{probe: goProbe(kind), embedded: true} }
 
 const top = "../../.."
 
-func goSender(kind string) func(*testing.T) []string {
+// A builder returns the command of a program.
+type builder func(*testing.T) []string
+
+func goSender(kind string) builder     { return withGo(goSenderVerb, kind) }
+func goProbe(kind string) builder      { return withGo(goProbeVerb, kind) }
+func pythonSender(kind string) builder { return withPython("sender.py", kind) }
+func pythonProbe(kind string) builder  { return withPython("probe.py", kind) }
+
+func withGo(verb, kind string) builder {
 	return func(t *testing.T) []string {
 		self, err := os.Executable()
 		testenv.Must(t, err)
-		return []string{self, goSenderVerb, kind}
+		return []string{self, verb, kind}
 	}
 }
 
-func buildWithLibevs(t *testing.T) []string {
-	dir := rig.Scratch("libevs")
-	testenv.NeedCommand(t, "gcc")
-	rig.Build(t, "make", "-s", "-C", top+"/evs/libevs", "B="+dir, "CFLAGS=-O0", dir+"/libevs.a")
-	return compile(t, dir, dir+"/libevs.a", "-pthread")
+func withLibevs(name string) builder {
+	return func(t *testing.T) []string {
+		dir := rig.Scratch("libevs")
+		testenv.NeedCommand(t, "gcc")
+		rig.Build(t, "make", "-s", "-C", top+"/evs/libevs", "B="+dir, "CFLAGS=-O0", dir+"/libevs.a")
+		return compile(t, dir, name, dir+"/libevs.a", "-pthread")
+	}
 }
 
-func buildWithLibcpg(t *testing.T) []string {
-	dir := rig.Scratch("corosync")
-	testenv.NeedCommand(t, "gcc")
-	rig.Build(t, "make", "-s", "-C", top+"/evs/corosync", "B="+dir, "CFLAGS=-O0", dir+"/lib/libcpg.so")
-	return compile(t, dir, "-DCPG", "-I"+top+"/evs/corosync/include", "-L"+dir+"/lib", "-Wl,-rpath,"+dir+"/lib", "-lcpg")
+func withLibcpg(name string) builder {
+	return func(t *testing.T) []string {
+		dir := rig.Scratch("corosync")
+		testenv.NeedCommand(t, "gcc")
+		rig.Build(t, "make", "-s", "-C", top+"/evs/corosync", "B="+dir, "CFLAGS=-O0", dir+"/lib/libcpg.so")
+		return compile(t, dir, name, "-DCPG", "-I"+top+"/evs/corosync/include", "-L"+dir+"/lib", "-Wl,-rpath,"+dir+"/lib", "-lcpg")
+	}
 }
 
-func compile(t *testing.T, dir string, flags ...string) []string {
-	path := dir + "/sender"
-	common := []string{"-Wall", "-Wextra", "-Werror", "-o", path, source(t, "sender.c"), "-I" + top + "/evs/libevs/include"}
+func compile(t *testing.T, dir, name string, flags ...string) []string {
+	path := filepath.Join(dir, name)
+	common := []string{"-Wall", "-Wextra", "-Werror", "-o", path, source(t, name+".c"), "-I" + top + "/evs/libevs/include"}
 	rig.Build(t, "gcc", append(common, flags...)...)
 	return []string{path}
 }
 
-func pythonSender(kind string) func(*testing.T) []string {
+func withPython(file, kind string) builder {
 	return func(t *testing.T) []string {
 		testenv.NeedCommand(t, "python3")
-		return []string{"env", "PYTHONPATH=" + top + "/evs/python", "python3", "-B", source(t, "sender.py"), kind}
+		return []string{"env", "PYTHONPATH=" + top + "/evs/python", "python3", "-B", source(t, file), kind}
 	}
 }
 
-func nodeSender(t *testing.T) []string {
-	testenv.NeedCommand(t, "node")
-	return []string{"node", source(t, "sender.js")}
+func withNode(file string) builder {
+	return func(t *testing.T) []string {
+		testenv.NeedCommand(t, "node")
+		return []string{"node", source(t, file)}
+	}
 }
 
 func shellSender(t *testing.T) []string {
