@@ -3,7 +3,10 @@ package bench
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
+
+	"stampede/bench/internal/worker"
 )
 
 // This file finds the hosts that have made a run miss its objective. One slow host often delays all others, so it is not
@@ -26,9 +29,11 @@ func blame(rounds []*Result, all []tail, b bound) string {
 	}
 	for _, percentile := range []float64{b.percentile, 50} {
 		slow, rest := outliers(hosts, func(t tail) float64 { return t.at(percentile) }, uncertainty)
-		isListed := b.us > 0 && len(slow) >= len(exceeding)
-		if len(slow) == 0 || isListed || !slow[0].exceeds(b, uncertainty) {
+		if len(slow) == 0 || !slow[0].exceeds(b, uncertainty) {
 			continue
+		}
+		if b.us > 0 && len(slow) >= len(exceeding) {
+			return ""
 		}
 		var names []string
 		for _, t := range slow {
@@ -37,7 +42,52 @@ func blame(rounds []*Result, all []tail, b bound) string {
 		return fmt.Sprintf("; the p%g stands out at %s, against at most %s elsewhere: look at the port, the disk and the load there",
 			percentile, firstFew(names), span(rest))
 	}
-	return ""
+	// Once congestion control has slowed the senders down, messages wait before they are sent, and so alike for all hosts.
+	return cmp.Or(blameMisses(rounds), blameQueue(rounds))
+}
+
+// blameMisses names a host that misses far more datagrams than the others, or returns "". Unlike findLoss, it accepts
+// the small share that is left when the senders have slowed down.
+func blameMisses(rounds []*Result) string {
+	hosts := filter(datagramsOfHosts(rounds), func(h HostResult) bool { return h.Datagrams.Received > 0 })
+	if len(hosts) < 3 { // Between two hosts, the fault may as well be the sender's.
+		return ""
+	}
+	lossy, _ := outliers(hosts, func(h HostResult) float64 { return float64(h.Datagrams.Missed) }, minLost)
+	if len(lossy) != 1 || lossy[0].Datagrams.missedShare() < noticeableLoss {
+		return ""
+	}
+	return fmt.Sprintf("; %s misses %s of the datagrams, far more than the other hosts: look at its port",
+		lossy[0].label(), percent(lossy[0].Datagrams.missedShare()))
+}
+
+// shortestRoundTrip returns HostResult.CongestedRoundTripUS. A host with a queue at its port measures long round trips to
+// all others, so only the shortest says something about the host at the far end.
+func shortestRoundTrip(hosts [][]*worker.Outcome, to int) (us float64) {
+	for _, w := range slices.Concat(hosts...) {
+		if own := float64(w.RoundTrips[to]) / 1e3; own > 0 && (us == 0 || own < us) {
+			us = own
+		}
+	}
+	return us
+}
+
+// blameQueue names a host whose round trips are far longer than those of the others under congestion, or returns "".
+func blameQueue(rounds []*Result) string {
+	roundTrip := func(h HostResult) float64 {
+		_, middle, _ := spread(rounds, func(r *Result) float64 { return cmp.Or(r.host(h.Host).CongestedRoundTripUS, math.NaN()) })
+		return middle
+	}
+	hosts := filter(rounds[0].PerHost, func(h HostResult) bool { return roundTrip(h) > 0 })
+	if len(hosts) < 3 { // Two hosts share their only path.
+		return ""
+	}
+	slow, rest := outliers(hosts, roundTrip, 0)
+	if len(slow) != 1 {
+		return ""
+	}
+	return fmt.Sprintf("; the network limits the senders, and a round trip to %s takes %s, against at most %s elsewhere: look at its port and its load",
+		slow[0].label(), span(roundTrip(slow[0])), span(rest))
 }
 
 // blamePauses names a host that alone has paused for long enough to explain a latency in µs, or returns "".

@@ -38,6 +38,22 @@ func TestVerdictNamesTheHostThatStandsOut(t *testing.T) {
 			}
 		}
 	}
+	roundTrips := func(ms ...float64) func(*Result) {
+		return func(r *Result) {
+			fallsBehind(r)
+			for i, own := range ms {
+				r.PerHost[i].CongestedRoundTripUS = own * 1e3
+			}
+		}
+	}
+	misses := func(missed ...uint64) func(*Result) {
+		return func(r *Result) {
+			fallsBehind(r)
+			for i, n := range missed {
+				r.PerHost[i].Datagrams = Datagrams{Received: 5000, Missed: n}
+			}
+		}
+	}
 	uncertain := func(r *Result) { r.ClockUncertaintyUS = 20_000 }
 	on := func(fileSystem string) func(*Result) {
 		return func(r *Result) { r.PerHost[1].FileSystem = fileSystem }
@@ -65,6 +81,11 @@ func TestVerdictNamesTheHostThatStandsOut(t *testing.T) {
 		"no disk":               {roundWith(t, gateway, on("tmpfs"), 1, 1, 1, 2), "FAIL: .* not on disk: host 2 .* --dir", "2"},
 		"slow service":          {roundWith(t, "engine=replica", fallsBehind, 10, 352, 10), "FAIL: .* in 1 of 1 rounds; the p50 stands out", "2"},
 		"polling caller":        {roundWith(t, "engine=replica via=poll", fallsBehind, 99, 99, 99), "FAIL: .* add --stream", ""},
+		"one throttles all":     {roundWith(t, gateway, roundTrips(1.4, 1.6, 42), 700, 700, 710, 700), "FAIL: .* the network limits the senders", "3"},
+		"all paths are full":    {roundWith(t, gateway, roundTrips(38, 44, 72), 700, 700, 710, 700), "FAIL", ""},
+		"only one path":         {roundWith(t, gateway, roundTrips(1, 40), 700, 700, 710, 700), "FAIL", ""},
+		"one port drops":        {roundWith(t, gateway, misses(0, 2, 120), 700, 700, 710, 700), "FAIL: .* misses 2.4 %", "3"},
+		"all ports drop":        {roundWith(t, gateway, misses(0, 100, 120), 700, 700, 710, 700), "FAIL", ""},
 		"few callers":           {roundWith(t, "engine=replica clients=2", fallsBehind, 99, 99, 99), "FAIL: .* leave out --clients", ""},
 		"short stream":          {roundWith(t, "engine=replica stream=true in-flight=2", fallsBehind, 99, 99, 99), "FAIL: .* leave out --in-flight", ""},
 	} {
@@ -118,6 +139,21 @@ func TestPageMarksOnlyTheLossThatFails(t *testing.T) {
 		}
 		if marked != want {
 			t.Errorf("%d datagrams missed: %q is marked, want %q", missed, marked, want)
+		}
+	}
+}
+
+func TestQueueAtOnePortLengthensOnlyTheRoundTripToItsHost(t *testing.T) {
+	const short, long = time.Millisecond, 40 * time.Millisecond
+	hosts := [][]*worker.Outcome{
+		{{RoundTrips: map[int]time.Duration{2: short, 3: long}}},
+		{{RoundTrips: map[int]time.Duration{1: short, 3: long}}},
+		{{RoundTrips: map[int]time.Duration{1: long, 2: long}}},
+		{{}}, // a gateway
+	}
+	for host, want := range map[int]float64{1: 1000, 2: 1000, 3: 40_000, 4: 0} {
+		if got := shortestRoundTrip(hosts, host); got != want {
+			t.Errorf("host %d: %g µs, want %g", host, got, want)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func openStampede(ctx context.Context, a *Assignment) (*System, error) {
 	if err != nil {
 		return nil, errors.Join(err, p.Close())
 	}
-	x := &System{Clients: NewLoads(handles, a), probe: p.probe, State: p.state, stages: p.stages, sequencer: p.sequencer, Close: p.Close}
+	x := &System{Clients: NewLoads(handles, a), probe: p.probe, State: p.state, stages: p.stages, stats: p.Stats, Close: p.Close}
 	if a.NewKey != "" {
 		x.disturb = func(ctx context.Context) error { return p.changeKey(ctx, a) }
 	}
@@ -114,8 +114,6 @@ func (p *processor) changeKey(ctx context.Context, a *Assignment) error {
 	}
 	return p.DropKey(ctx, old[0])
 }
-
-func (p *processor) sequencer() int { return int(p.Stats().Sequencer) }
 
 func (p *processor) state() *State {
 	n := map[string]uint64{}
@@ -216,7 +214,7 @@ func openDaemon(ctx context.Context, a *Assignment) (*System, error) {
 	}
 	s := daemon.NewServer(p.Processor, daemon.ServerOptions{Policy: daemon.Policy{MaxUserClients: daemon.DefaultMaxClients}})
 	go s.Serve(socket)
-	return &System{probe: p.probe, State: p.state, stages: p.stages,
+	return &System{probe: p.probe, State: p.state, stages: p.stages, stats: p.Stats,
 		Close: func() error { s.Close(); return p.Close() }}, nil
 }
 

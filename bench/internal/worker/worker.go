@@ -94,6 +94,9 @@ type Outcome struct {
 	State     *State // properties and counters of the worker's processor or socket; nil if it has none
 	Pinned    []int  `json:",omitempty"` // numbers of the CPUs to which the worker process was pinned; nil if it was not
 
+	// RoundTrips has the mean round trip to each other host while the network has limited the senders, in a run with a rate.
+	RoundTrips map[int]time.Duration `json:",omitempty"`
+
 	Pauses     Pauses
 	FileSystem string  `json:",omitempty"` // type of the file system on which a service has its data
 	Probe      *Client `json:",omitempty"` // result of the client that times small messages beside a flood
@@ -154,11 +157,11 @@ type System struct {
 	Clients   []Runner
 	probe     *probe // small messages beside a flood; nil = none
 	State     func() *State
-	stages    func() stages // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
-	sequencer func() int    // returns the host that is the sequencer; nil unless the worker has a processor
-	spins     bool          // whether the host busy-waits, and so needs a CPU of its own
-	pinned    []int         // numbers of the CPUs to which the worker process is pinned; nil if it is not
-	serverPID int           // process that the worker has started, and whose CPU time counts as its own; 0 = none
+	stages    func() stages    // returns the processor's histograms of delays by stage; nil unless the worker has the processor of the engine stampede
+	stats     func() evs.Stats // nil unless the worker has a processor
+	spins     bool             // whether the host busy-waits, and so needs a CPU of its own
+	pinned    []int            // numbers of the CPUs to which the worker process is pinned; nil if it is not
+	serverPID int              // process that the worker has started, and whose CPU time counts as its own; 0 = none
 	Close     func() error
 	disturb   func(ctx context.Context) error // causes the run's planned event, such as a key change, in the measured time; nil = none
 }
@@ -193,7 +196,7 @@ func OpenPinned(ctx context.Context, a *Assignment) (x *System, err error) {
 func Work(ctx context.Context, in io.Reader, out io.Writer, open func(context.Context, *Assignment) (*System, error)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	w := &worker{orders: make(chan Order), out: json.NewEncoder(out)}
+	w := &worker{orders: make(chan Order), out: json.NewEncoder(out), roundTrips: roundTrips{}}
 	go func() {
 		defer cancel()
 		for lines := json.NewDecoder(in); ; {
@@ -228,6 +231,8 @@ type worker struct {
 	idle     bool // whether all hosts together send at most one message a second, to show the cost of an idle cluster
 	hosts    int
 	isTarget bool // whether the host is to be killed or paused
+
+	roundTrips roundTrips
 
 	start     reading // before the first message
 	warm, end reading // at both ends of the measured time
@@ -307,6 +312,7 @@ func (w *worker) work(ctx context.Context, open func(context.Context, *Assignmen
 	all.Wait()
 	result := Outcome{Warm: w.warm.Mark, End: w.end.Mark, Extended: w.extended, State: w.system.State(), Pinned: w.system.pinned}
 	result.Pauses, result.FileSystem = paused, storedOn
+	result.RoundTrips = w.roundTrips.means()
 	if p := w.system.probe; p != nil {
 		result.Probe = new(p.Report())
 	}
@@ -362,8 +368,11 @@ func (w *worker) measure(ctx context.Context, t *Schedule, ended <-chan error) e
 			if m.Complete && m.Delivered > 0 && w.measuredTooLittle(t) {
 				w.extend()
 			}
-			if w.isTarget && w.system.sequencer != nil {
-				m.Sequencer = w.system.sequencer()
+			if t.Interval > 0 && !w.idle && w.system.stats != nil {
+				w.roundTrips.sample(w.system.stats())
+			}
+			if w.isTarget && w.system.stats != nil {
+				m.Sequencer = int(w.system.stats().Sequencer)
 			}
 			if err := w.out.Encode(Report{Progress: &m}); err != nil {
 				return err
