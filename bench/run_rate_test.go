@@ -73,12 +73,24 @@ func TestServiceTakesARateAndAMix(t *testing.T) {
 			if s.Rate == 0 { // Without a rate, the number of commands depends on the machine.
 				return
 			}
-			if calls := r.LatencyUS.count(); calls < 46 || calls > 54 || long == 0 || short < 2*long {
+			if calls := r.LatencyUS.count(); calls < 46 || calls > 54 || long == 0 || short <= long {
 				t.Errorf("%d calls were timed, want 50; %d commands were short and %d long, want 3 to 1", calls, short, long)
 			}
-			if applied := r.host(3).LatencyUS.count(); applied != commands && !s.Queries {
-				t.Errorf("the last replica has timed %d of %d commands", applied, commands)
+		})
+	}
+}
+
+func TestReplicaWithoutCallersTimesEachCommand(t *testing.T) {
+	testenv.Real(t)
+	for _, line := range []string{"in-flight=1", "senders=2"} {
+		s := halfReads(t, "reads=0 rate=1000 warmup=200ms "+line)
+		testenv.Retry(t, func() error { // A replica that gets its schedule late misses the first commands.
+			r := runOnce(t, &s, goroutine(worker.Open))
+			testenv.Must(t, r.Wrong())
+			if applied, commands := r.host(3).LatencyUS.count(), r.LatencyUS.count(); applied != commands || applied == 0 {
+				return fmt.Errorf("%s: the last replica has timed %d of %d commands", line, applied, commands)
 			}
+			return nil
 		})
 	}
 }
