@@ -69,3 +69,19 @@ func TestFlagsMustSayWhereTheDataAre(t *testing.T) {
 		}
 	}
 }
+
+func TestFlagsGiveAnArchiveAndAnotherName(t *testing.T) {
+	defer func(old *flag.FlagSet) { flag.CommandLine = old }(flag.CommandLine)
+	for args, refused := range map[string]bool{"-data=dir": true, "-in-memory -archive-bytes=9": true, "-data=dir -archive-bytes=9": false} {
+		flag.CommandLine = flag.NewFlagSet("kv", flag.PanicOnError)
+		s := New("kv")
+		flag.CommandLine.Parse(strings.Fields("-name=trial -archive=old " + args))
+		err := s.Run(nothing{}, nil) // It fails in any case, because -id is missing.
+		if !errors.Is(err, errFlags) || strings.Contains(err.Error(), "-archive needs") != refused {
+			t.Errorf("%q: %v", args, err)
+		}
+		if o := &s.options; o.Archive != "old" || o.Name != "trial" || s.processor.Cluster != "trial" {
+			t.Errorf("%q gives %+v in the cluster %q", args, o, s.processor.Cluster)
+		}
+	}
+}
