@@ -26,20 +26,24 @@ func (c *pieces) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// twin returns another server for the replica of s, and the function that begins its stop. Thus s can go on answering.
+func twin(t *testing.T, s *server) (*server, func()) {
+	stopping, stop := context.WithCancel(t.Context())
+	return &server{stopping: stopping, replica: s.replica, store: s.store, timeout: s.timeout, memory: s.memory, maxMessage: s.maxMessage}, stop
+}
+
 // stopAfter serves a client until its connection ends. The stop begins when the server has read first, and the client
 // has then done more.
 func stopAfter(t *testing.T, s *server, first string, more func(*client, *conn)) *client {
+	s, stop := twin(t, s)
 	client, served := connect(t, s)
 	client.send(t, []byte(first))
-	stopping, stop := context.WithCancel(t.Context())
-	s.stopping = stopping
 	served.Conn = &pieces{served.Conn.(*net.TCPConn), func() {
 		more(client, served)
 		stop()
 	}}
 	served.serve()
 	served.Conn.(*pieces).CloseWrite()
-	s.stopping = context.Background()
 	return client
 }
 
@@ -85,8 +89,10 @@ func TestStopDropsTheCommandOfAClientThatGivesUp(t *testing.T) {
 
 func TestStopAppliesOnlyTheAnsweredCommandsOfAClientThatNeverPauses(t *testing.T) {
 	s, address := open(t, 1)
-	s.cutOff.Store(true)
-	c := stopAfter(t, s, "INCR a\r\n", sendPiece(t, strings.Repeat("INCR a\r\n", 10)))
+	c := stopAfter(t, s, "INCR a\r\n", func(c *client, served *conn) {
+		sendPiece(t, strings.Repeat("INCR a\r\n", 10))(c, served)
+		served.cutOff.Store(true)
+	})
 	wantReplies(t, c, ":1\r\n")
 	if got := dial(t, address).do(t, "INCRBY", "a", "0"); got != ":1\r\n" {
 		t.Errorf("the count is %q", got)
@@ -96,11 +102,10 @@ func TestStopAppliesOnlyTheAnsweredCommandsOfAClientThatNeverPauses(t *testing.T
 // The process may end at any moment once drain has seen no connection at work.
 func TestConnectionThatBeginsDuringAStopHasNoEffect(t *testing.T) {
 	s, _ := open(t, 1)
+	s, stop := twin(t, s)
 	c, served := connect(t, s)
 	sendPiece(t, "INCR a\r\n")(c, served)
-	stopping, stop := context.WithCancel(t.Context())
 	stop()
-	s.stopping = stopping
 	testenv.Must(t, served.serve())
 	if n := s.replica.Stats().Commands; n != 0 {
 		t.Errorf("%d commands were applied", n)
