@@ -14,12 +14,12 @@ import (
 
 // commandsOutlast checks that an ending delivers the commands that were just accepted.
 func commandsOutlast(ending string) check {
-	const count = 2000
+	const count, size = 2000, 3500 // more than sockets hold, and less than makes a sender wait
 	return func(t *testing.T, c client) {
 		s := newScene(t, c)
-		s.probe.must(t, fmt.Sprint("send ", count, " 16"), ending, "exit")
+		s.probe.must(t, fmt.Sprint("send ", count, " ", size), ending, "exit")
 		testenv.Must(t, s.probe.Wait(t))
-		want(t, s.witness.lines(t, appliedLine), labels(1, count, 16))
+		want(t, s.witness.lines(t, appliedLine), labels(1, count, size))
 	}
 }
 
