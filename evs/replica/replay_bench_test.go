@@ -30,22 +30,26 @@ func (m *tally) Step(s *Step, _ []byte) []byte {
 	return nil
 }
 
-// openTally opens a sole voter that takes no snapshots.
-func openTally(t testing.TB, h *evs.Handle, m *tally, dir string) *Replica {
-	r, err := Open(t.Context(), h, m, Options{
+// openTally opens a sole voter. Without an archive, it takes no snapshots.
+func openTally(t testing.TB, h *evs.Handle, m *tally, dir, archive string) *Replica {
+	o := Options{
 		Name: "tally", Voters: []evs.ProcessorID{1}, Dir: dir, MinVersion: 1, MaxVersion: 1, LogBytes: 1 << 40,
-		Logger: slog.New(slog.DiscardHandler),
-	})
+		Archive: archive, ArchiveBytes: 1 << 40, Logger: slog.New(slog.DiscardHandler),
+	}
+	if archive != "" {
+		o.LogBytes = 8 << 20
+	}
+	r, err := Open(t.Context(), h, m, o)
 	testenv.Must(t, err)
+	r.machine.queue.saving.Store(archive == "") // This prevents the snapshot after the switch to version 1.
 	return r
 }
 
 // fillDirectory leaves a log with commands of 64 bytes from many callers.
-func fillDirectory(t testing.TB, h *evs.Handle, dir string, commands int) {
+func fillDirectory(t testing.TB, h *evs.Handle, dir, archive string, commands int) {
 	const callers = 1000
-	r := openTally(t, h, new(tally), dir)
+	r := openTally(t, h, new(tally), dir, archive)
 	defer r.Close()
-	r.machine.queue.saving.Store(true) // This prevents the snapshot after the switch to version 1.
 	var running sync.WaitGroup
 	for range callers {
 		running.Go(func() {
@@ -59,6 +63,9 @@ func fillDirectory(t testing.TB, h *evs.Handle, dir string, commands int) {
 		})
 	}
 	running.Wait()
+	if archive != "" {
+		testenv.Must(t, r.Snapshot(t.Context()))
+	}
 }
 
 // The rate at which the same log is applied by Replay, and by a replica's start:
@@ -77,7 +84,9 @@ func BenchmarkReplay(b *testing.B) {
 		return h
 	}
 	dir, backup := b.TempDir(), filepath.Join(b.TempDir(), "backup")
-	fillDirectory(b, handle(), dir, commands)
+	archive := b.TempDir()
+	fillDirectory(b, handle(), b.TempDir(), archive, commands)
+	fillDirectory(b, handle(), dir, "", commands)
 	f, err := os.Create(backup)
 	testenv.Must(b, err)
 	testenv.Must(b, journal.BackUpDirectory(f, dir))
@@ -102,10 +111,10 @@ func BenchmarkReplay(b *testing.B) {
 		}
 	}
 	measure("directory", replay(dir))
+	measure("archive", replay(archive))
 	measure("backup", replay(backup))
 	measure("start", func(b *testing.B, m *tally) {
-		r := openTally(b, handle(), m, dir)
-		r.machine.queue.saving.Store(true)
+		r := openTally(b, handle(), m, dir, "")
 		testenv.Must(b, r.Read(b.Context(), func() {}))
 		b.StopTimer()
 		r.Close()

@@ -321,7 +321,7 @@ func FuzzReplay(f *testing.F) {
 func TestReplayAllocatesNothingForACommand(t *testing.T) {
 	const commands = 20_000
 	dir := t.TempDir()
-	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) { fillDirectory(t, c.Handle(1), dir, commands) })
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) { fillDirectory(t, c.Handle(1), dir, "", commands) })
 	o := ReplayOptions{MaxVersion: 1, Each: func(*Replayed) error { return nil }}
 	m := new(tally)
 	allocations := testing.AllocsPerRun(1, func() {

@@ -27,18 +27,14 @@ type timeline struct {
 	info       ReplayInfo
 }
 
-// source is a journal.Source whose file is open only while it is needed, because an archive can have very many.
-type source struct {
-	*journal.Source
-	isOpen, isChecked bool
-	lastEpoch         uint64 // epoch of the last entry; set when all entries have been read
-}
-
 // errReached ends the reading of a source at the entry Until.
 var errReached = errors.New("the last wanted entry is applied")
 
 func (t *timeline) play(paths []string) error {
+	ctx, cancel := context.WithCancel(t.ctx)
+	t.ctx = ctx
 	defer func() {
+		cancel() // This ends a check that runs ahead.
 		for _, s := range t.sources {
 			s.close()
 		}
@@ -124,6 +120,7 @@ func (t *timeline) begin() error {
 	}
 	s := t.sources[n-1]
 	t.uncompared = t.sources[n:]
+	t.checkAhead()
 	if err := s.check(t.ctx); err != nil {
 		return err
 	}
@@ -157,6 +154,7 @@ func (t *timeline) follow(s *source) error {
 	if s.IsTorn() {
 		t.info.Torn = append(t.info.Torn, s.Path)
 	}
+	t.checkAhead()
 	s.AwaitCommit(t.ctx, cmp.Or(t.until, math.MaxUint64))
 	if err := t.read(s, s.Committed); err != nil {
 		return err
@@ -200,6 +198,13 @@ func (t *timeline) read(s *source, last uint64) error {
 		return nil
 	}
 	return s.explain(err)
+}
+
+// checkAhead begins to check the next two sources, so that their checksums are ready when their snapshots are reached.
+func (t *timeline) checkAhead() {
+	for _, s := range t.uncompared[:min(2, len(t.uncompared))] {
+		s.checkAhead(t.ctx)
+	}
 }
 
 // nextStop returns the next entry after which the timeline has something to do.
@@ -258,48 +263,4 @@ func (t *timeline) end() error {
 	}
 	return fmt.Errorf("the log ends at entry %d, before entry %d: add a later backup, or the directory of another replica",
 		last+t.info.Omitted, max(t.until, t.from))
-}
-
-// check opens s if need be, and compares its checksums once.
-func (s *source) check(ctx context.Context) error {
-	if s.isChecked {
-		return nil
-	}
-	listed := s.Backup
-	if !s.isOpen {
-		opened, err := journal.OpenSource(s.Path)
-		if err != nil {
-			return err
-		}
-		s.Source = opened
-		s.isOpen = true
-	}
-	if err := s.Check(ctx); err != nil {
-		return s.explain(err)
-	}
-	if s.Lineage != listed.Lineage || s.Snapshot.Index != listed.Snapshot.Index {
-		return fmt.Errorf("%s was replaced while it was read: try again", s.Path)
-	}
-	s.isChecked = true
-	return nil
-}
-
-func (s *source) close() {
-	if s.isOpen {
-		s.Close()
-		s.isOpen = false
-	}
-}
-
-// pathError is an error that names its source.
-type pathError struct{ error }
-
-func (e pathError) Unwrap() error { return e.error }
-
-// explain adds the path to an error, unless it is nil, or concerns another source.
-func (s *source) explain(err error) error {
-	if _, isNamed := err.(pathError); isNamed || err == nil {
-		return err
-	}
-	return pathError{fmt.Errorf("%s: %w", s.Path, err)}
 }
