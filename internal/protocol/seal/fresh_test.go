@@ -153,7 +153,8 @@ func TestFreshBitsDoNotShowTheClock(t *testing.T) {
 		b := sealed(s, datagram(wire.KindStream, 1, "body"))
 		return binary.LittleEndian.Uint64(b[len(b)-wire.FreshBytes:])
 	}
-	if difference := draw() ^ draw(); bits.Len64(difference) < 32 {
+	first, second := draw(), draw()
+	if difference := first ^ second; bits.Len64(difference) < 32 {
 		t.Errorf("two batches that are 1234 ns apart differ only by %d", difference)
 	}
 }
