@@ -9,6 +9,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/internal/friend"
+	"stampede/internal/protocol/core"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -72,7 +73,7 @@ func floodDuringAChange(t *testing.T, c *evstest.Cluster, failureTimeout time.Du
 		}
 	})
 	time.Sleep(time.Second)
-	const most = share + share/8 // An eighth is sent before a debt is announced.
+	const most = share + share/8 + core.DefaultSendQueue // An eighth is sent before a debt is announced.
 	if backlog := reader.Stats().Bytes; backlog < share/2 || backlog > most {
 		t.Errorf("%d bytes wait for the reader, want %d to %d", backlog, share/2, most)
 	}

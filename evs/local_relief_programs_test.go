@@ -89,31 +89,8 @@ func TestCopyForAStuckCallGivesAFloodNoCredit(t *testing.T) {
 			sendUntilStuck(t, h, testGroup)
 			collect(t, h, 1)
 		}
-		if bytes := flooded.Load(); bytes > 2*stuckShare+stuckQueue/4 {
-			t.Errorf("the flood has sent %d bytes, want a share, the handle's queue and a send queue", bytes)
-		}
-	})
-}
-
-// The flooding program is a blocked reader, and stays one after ErrWouldBlock. So no relief can help the stuck call.
-func TestReliefThatHasNotHelpedIsNotRepeated(t *testing.T) {
-	bubble.Run(t, func(t *testing.T) {
-		ps := newSmall(t, evs.CompressNone)
-		h, other := startSmall(t, ps)
-		must(t, other.Join(t.Context(), elsewhere))
-		time.Sleep(10 * time.Millisecond)
-		floodFrom(t, other, func(ctx context.Context, h *evs.Handle, body []byte) error {
-			if err := sendBlocking(ctx, h, body); err != evs.ErrWouldBlock {
-				return err
-			}
-			return nil
-		}, stuckMessage)
-		for range 10 {
-			sendUntilStuck(t, h, elsewhere)
-			collect(t, h, 1)
-		}
-		if bytes := h.UnreadBytes(); bytes > 3*stuckHistory/2 {
-			t.Errorf("%d bytes wait, although the handle could send nothing", bytes)
+		if bytes := flooded.Load(); bytes > stuckHistory/8+stuckWindow+stuckShare {
+			t.Errorf("the flood has sent %d bytes, want the handle's queue, a window, and a share before the first notice", bytes)
 		}
 	})
 }

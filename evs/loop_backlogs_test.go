@@ -11,10 +11,15 @@ func TestLongBacklogIsCopiedInSteps(t *testing.T) {
 	must(t, err)
 	must(t, h.Join(t.Context(), testGroup))
 	l := h.backend.(*local)
+	copiedBytes := func() int {
+		l.reading.Lock()
+		defer l.reading.Unlock()
+		return l.unreadUpTo(l.inLoop.lag.Copied)
+	}
 	checkedPass := func() {
-		before := l.inLoop.ledger.Bytes()
+		before := copiedBytes()
 		pass()
-		if copied := l.inLoop.ledger.Bytes() - before; copied > maxCopyStep+2*messageBytes {
+		if copied := copiedBytes() - before; copied > maxCopyStep+2*messageBytes {
 			t.Fatalf("one pass has copied %d bytes", copied)
 		}
 	}
@@ -32,7 +37,7 @@ func TestLongBacklogIsCopiedInSteps(t *testing.T) {
 		checkedPass()
 	}
 	if l.holdsDeliveries() {
-		t.Errorf("only %d bytes were copied", l.inLoop.ledger.Bytes())
+		t.Errorf("only %d bytes were copied", copiedBytes())
 	}
 }
 
@@ -49,7 +54,7 @@ func TestTimeoutEndsOnlyAHandleWhoseQueueIsFull(t *testing.T) {
 			pass()
 		}
 		loop := p.turn.loop
-		c := backlogCheck{periodic: true, passed: slowHandleTimeout, handed: loop.handed, released: loop.handed, asked: true, waits: true, here: true}
+		c := backlogCheck{board: loop.reports.board, periodic: true, passed: slowHandleTimeout, handed: loop.handed, released: loop.handed, asked: true, waits: true, here: true}
 		if reason := l.checkBacklog(&c, loop.mem); (reason != "") != wantEnd {
 			t.Errorf("with a queue of %d bytes, the reason for ErrSlow is %q", queueBytes, reason)
 		}

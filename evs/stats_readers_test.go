@@ -26,9 +26,9 @@ func BenchmarkReaderScan(b *testing.B) {
 	}
 	scan := func(b *testing.B) {
 		p.turn.call(context.Background(), func(l *loop) {
-			var r readerScan
+			r := newReaderScan()
 			for b.Loop() {
-				r.update(r.scannedAt+readerScanInterval, l.core.Session(), l.fanout.busy, l.released)
+				r.update(r.scannedAt+readerScanInterval, l.core.Session(), l.fanout.busy, l.released, l.reports.board)
 			}
 			b.ReportMetric(float64(len(l.fanout.busy)), "busy")
 			b.ReportMetric(float64(len(r.slow)), "slow")

@@ -110,7 +110,6 @@ func TestSequencerEchoesAll(t *testing.T) {
 func newAcks(n int) *acks {
 	w := newWalk(n)
 	a := &acks{
-		debts: &debts{setup: w.setup},
 		setup: w.setup, progress: w.progress, members: w.audit.members, walk: w, sender: newSender(w), stamper: new(stamper),
 		rtt: newTiming(w), counters: w.counters,
 	}

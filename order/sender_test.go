@@ -83,7 +83,6 @@ func TestCredit(t *testing.T) {
 		sn.majorityMark = sn.stableMark
 		sn.releasedMark.advanceTo(c.released, &sn)
 		s := Session{sender: sn, walk: walk{setup: sn.setup}, flow: sn.newFlow(0, rtt.New(len(sn.ids), sn.timers.RoundTrip, false))}
-		s.debts.setup = sn.setup
 		if got := s.credit(); got != c.credit {
 			t.Errorf("%+v: credit %d", c, got)
 		}

@@ -22,10 +22,10 @@ func TestDump(t *testing.T) {
 		stdout []string
 		stderr []string
 	}{
-		{nil, 48, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2", " debts [0 255 31]\n"},
+		{nil, 47, []string{"10.77.0.2:5501 > 239.192.7.1:5500  ack from 2, 160 bytes", " no_key: stream from 2"},
 			[]string{"11 datagrams are encrypted: --key decrypts them\n", "left out: 1 UDP datagrams of other protocols\n"}},
-		{[]string{"--key", key}, 48, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
-		{[]string{"--fields"}, 0, []string{" 24      shares\n", "  debts\n", "   least_released       45 "}, nil},
+		{[]string{"--key", key}, 47, []string{"(not opened: it was encrypted with key c8508d71, and this is key ["}, nil},
+		{[]string{"--fields"}, 0, []string{" 24      shares\n", "   least_released       45 "}, nil},
 	} {
 		o := run(t, append([]string{"dump", sampleCapture}, c.arg...)...)
 		if lines := strings.Count(o.stdout, "\n"); o.status != 0 || c.lines > 0 && lines != c.lines {
@@ -61,9 +61,6 @@ func TestDumpAsJSON(t *testing.T) {
 	if o.status != 0 || len(kinds) != 16 {
 		t.Errorf("status %d, kinds %v", o.status, kinds)
 	}
-	if want := `"debts":[{"owed":0},{"owed":255},{"owed":31}]`; !strings.Contains(o.stdout, want) {
-		t.Errorf("%s is missing in\n%s", want, o.stdout)
-	}
 }
 
 // The seeds of a corpus are files that dump reads again.
@@ -71,7 +68,7 @@ func TestDumpWritesACorpus(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	o := run(t, "dump", "--corpus", dir, sampleCapture)
 	seeds, _ := filepath.Glob(filepath.Join(dir, "*"))
-	if o.status != 0 || o.stdout != "" || len(seeds) < 15 || len(seeds) > 30 || !strings.Contains(o.stderr, " seeds of 48 datagrams are in ") {
+	if o.status != 0 || o.stdout != "" || len(seeds) < 15 || len(seeds) > 30 || !strings.Contains(o.stderr, " seeds of 47 datagrams are in ") {
 		t.Fatalf("%d seeds, %+v", len(seeds), o)
 	}
 	if info, err := os.Stat(seeds[0]); err != nil || info.Mode() != 0o600 {

@@ -10,8 +10,8 @@ import (
 	"stampede/internal/testkit/bubble"
 )
 
-// A daemon in place of Corosync waits for the votes of each host after a configuration change. With debts, a host that
-// floods a paused reader could not send them.
+// A daemon in place of Corosync waits for the votes of each host after a configuration change. A host that floods a
+// paused reader must still send them.
 func TestHostThatWaitsForAReaderSendsAfterAChange(t *testing.T) {
 	bubble.Run(t, func(t *testing.T) {
 		var addresses []netip.AddrPort
@@ -32,18 +32,16 @@ func TestHostThatWaitsForAReaderSendsAfterAChange(t *testing.T) {
 		must(t, err)
 		must(t, paused.Join(ctx, group))
 		time.Sleep(time.Second)
-		flood := func() (accepted int) {
-			limited, cancel := context.WithTimeout(ctx, 2*time.Second)
-			defer cancel()
-			for payload := make([]byte, 50_000); h.McastGroups(limited, evs.Agreed, []evs.Group{group}, payload) == nil; {
-				accepted++
-			}
-			return accepted
+		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		for payload := make([]byte, 50_000); h.McastGroups(limited, evs.Agreed, []evs.Group{group}, payload) == nil; {
 		}
-		flood()
 		handle(3)
-		if flood() == 0 {
-			t.Error("the host has sent nothing in the new configuration")
+		time.Sleep(2 * time.Second)
+		must(t, h.McastGroups(ctx, evs.Agreed, []evs.Group{evs.GroupNamed("votes")}, nil))
+		must(t, h.Flush(ctx))
+		if h.TryMcastGroups(evs.Agreed, []evs.Group{group}, make([]byte, 100_000)) != evs.ErrQueueFull {
+			t.Error("the change has given the flood new credit")
 		}
 	})
 }

@@ -32,7 +32,7 @@ func TestMessagesOfAnyLengthToAPausedClientAreADebt(t *testing.T) {
 				}()
 				time.Sleep(3 * time.Second)
 				const share = history / 2
-				const most = history/holdShare + share + share/8 + sendQueue // An eighth is sent before a debt is announced.
+				const most = history/holdShare + share + sendQueue + share/2 // The last part is on its way before the first notice.
 				if n := sent.Load(); n < share/2 || n > most {
 					t.Errorf("%d bytes were sent before the sender had to wait, want %d to %d", n, share/2, most)
 				}

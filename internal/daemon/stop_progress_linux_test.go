@@ -229,9 +229,9 @@ func TestStopTakesTheSendsOfAReaderThatStaysFarBehind(t *testing.T) {
 
 // A slow reader of the peer makes the daemon's senders wait, for longer than a stop would wait in a standstill.
 func TestStopWaitsWhileMessagesMove(t *testing.T) {
-	withPeer(t, func(t *testing.T, r *stopRig) {
+	withPeerFrom(t, startOlder, func(t *testing.T, r *stopRig) {
 		h, leave := r.dial(evs.HandleOptions{}), r.operate()
-		slow, err := r.other.Handle(evs.HandleOptions{})
+		slow, err := r.other.Handle(evs.HandleOptions{QueueBytes: 10_000}) // Nothing would move while it reads a long queue.
 		must(t, err)
 		must(t, slow.Join(testContext(t), evs.Group{'x'}))
 		go readToEnd(t, slow, 60*time.Millisecond)

@@ -9,7 +9,6 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/protocol/core"
-	"stampede/internal/protocol/slowreader"
 	"stampede/wire"
 )
 
@@ -35,7 +34,7 @@ func withRig(t *testing.T, f func(*testing.T, *rig)) {
 		packer := batch.PackerConfig{DatagramBytes: 1400, MaxMessage: queueBytes, QueueBytes: core.QueueCapacity(queueBytes, queueBytes)}
 		r := &rig{t: t, now: 1}
 		var err error
-		r.Queue, err = New(Config{Packer: packer, Memory: make([]byte, 2*batch.QueueMemory(packer)), Bytes: queueBytes, MaxMessageBytes: queueBytes}, r)
+		r.Queue, err = New(Config{Packer: packer, Memory: make([]byte, 2*batch.QueueMemory(packer)), Bytes: queueBytes, MaxMessageBytes: queueBytes, GroupsOf: groupsOf}, r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,19 +58,14 @@ func (r *rig) pass(n int) PassResult {
 // handle is an Owner whose program receives nothing.
 type handle struct {
 	Sender
-	isClosed       atomic.Bool
-	cannotWait     bool
-	waitsForItself bool
-	reader         slowreader.Reader
+	isClosed   atomic.Bool
+	cannotWait bool
+	resumed    int // number of calls of Resume
 }
 
-func (h *handle) Received() uint64    { return 0 }
 func (h *handle) IsFull() bool        { return false }
 func (h *handle) BeginWait(bool) bool { return !h.cannotWait }
-
-func (h *handle) Reader(bool) (*slowreader.Reader, slowreader.HandleFacts) {
-	return &h.reader, slowreader.HandleFacts{WaitsForItself: h.waitsForItself}
-}
+func (h *handle) Resume()             { h.resumed++ }
 
 func (r *rig) handle() *handle {
 	h := new(handle)
@@ -191,12 +185,11 @@ func TestOnlyACallThatWaitsForItselfFails(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.fill()
 		patient, stuck := r.handle(), r.handle()
-		stuck.waitsForItself = true
 		waiting := begin(func() error { return patient.send(t.Context(), Wait) })
 		failing := begin(func() error { return stuck.send(t.Context(), Wait) })
-		for end := r.now + 3*slowreader.StuckTimeout; r.now < end; {
-			r.pass(0)
-		}
+		r.pass(0)
+		stuck.Fail()
+		r.pass(0)
 		failing.want(t, ErrWouldBlock)
 		waiting.wantWaiting(t)
 	})

@@ -10,6 +10,7 @@ import (
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
+	"stampede/internal/protocol/slowreader"
 	"stampede/order"
 	"stampede/wire"
 )
@@ -102,10 +103,13 @@ func (w *world) announce(n *node, a *groups.Announcement) {
 	}
 }
 
-// applyControl changes the groups of a node if a control message is an announcement.
+// applyControl acts on an announcement of groups, or on a report about slow readers.
 func (w *world) applyControl(n *node, d *order.Delivery) {
 	if len(d.Message) > 0 && d.Message[0] == core.ControlGroups {
 		w.traceGroups(n, n.table.Apply(n.config.Members[d.Member], d.Message[1:]))
+	}
+	if len(d.Message) > 0 && d.Message[0] == slowreader.ControlReport {
+		w.readReport(n, d)
 	}
 }
 

@@ -30,7 +30,6 @@ type scene struct {
 	onStart, onEnd    event[*node] // a life begins, or is about to end
 	onPause, onResume event[*node] // onResume also tells of a change of starvation
 	onRelink          event[*node]
-	onReport          event[*node] // a node has given the sums of its ledger to its session
 	onPass            event[passing]
 	onSend            event[*parcel]
 	onCarry           event[journey] // the network has decided about a datagram for one receiver

@@ -153,7 +153,7 @@ type message struct {
 	set       int // index in groupSets of the groups to which the message is sent
 	lent      bool
 	label     string           // name by which the script refers to the message; "" if none
-	control   []byte           // body of a control message, which announces a change of groups; nil for application messages
+	control   []byte           // body of a control message, such as an announcement of groups; nil for application messages
 	payload   []byte           // payload that a replica has supplied; nil if the payload is generated from the message's number
 	to        wire.ProcessorID // processor whose replica alone handles the message; 0 = all replicas do
 }

@@ -24,7 +24,7 @@ func withTail(b []byte, n int, tail ...byte) []byte { return seal(slices.Concat(
 
 // wrongLengths returns each valid body without its last byte, and with one more, unless it may end in any bytes.
 func wrongLengths() (all []refused) {
-	anyEnd := []string{"ack with debts", "ack with an answer and 40 debts", "piece", "profile", "hello, padded"}
+	anyEnd := []string{"piece", "profile", "hello, padded"}
 	bodies := valid()
 	for _, name := range slices.Sorted(maps.Keys(bodies)) {
 		b := bodies[name]

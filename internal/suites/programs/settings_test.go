@@ -127,7 +127,7 @@ var fields = map[string]string{
 	"Config.Logger":         "it does not change what is delivered",
 	"Config.Socket":         ofSockets,
 	"Config.Network":        ofSimulated,
-	"Config.configAccess":   "only a daemon sets these options; a host that is too old for debts has the effect of NoDebts",
+	"Config.configAccess":   "only a daemon sets these options",
 
 	"Limits.MaxMessageBytes": drawn,
 	"Limits.HistoryBytes":    drawn,

@@ -155,7 +155,7 @@ func (w *world) startProcessors() {
 		testenv.Must(w.t, err)
 		w.t.Cleanup(func() { p.Close() })
 		if w.mixed && i == count-1 {
-			friend.Of(p).RefuseDebts()
+			friend.Of(p).ActAsOlder()
 		}
 		w.processors = append(w.processors, p)
 		w.running.Go(func() { w.failed("start", p.Start(w.ctx)) })

@@ -11,7 +11,6 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
-	"stampede/internal/friend"
 )
 
 // stop opens a handle that never receives. Its process ID is 100 times that of its processor.
@@ -74,7 +73,7 @@ func TestEachSenderNamesItsOwnSlowReader(t *testing.T) {
 				if got, want := w.processors[3].Stats().SlowReaders, (evs.SlowReader{Handle: a.ID(), Name: "a", PID: 300}); got[0] != want {
 					w.t.Errorf("the slow reader is %+v, want %+v", got[0], want)
 				}
-				w.wantAdvice(1, "all sends of this processor wait for a slow reader at processor 3")
+				w.wantAdvice(1, "sends of this processor wait for a slow reader at processor 3")
 				w.wantAdvice(3, `"a" (process 300`)
 			})
 		})
@@ -193,15 +192,15 @@ func (w *world) wantAdvice(id evs.ProcessorID, want string) {
 	}
 }
 
-// Without debts, and with compressed messages, the reader's processor keeps the datagrams instead of reporting debts.
+// Beside an older member, and with compressed messages, the reader's processor keeps the datagrams instead of reporting debts.
 func TestReaderThatKeepsDatagramsIsBlamed(t *testing.T) {
-	for name, adjust := range map[string]func(*evs.Config){
-		"without debts": func(c *evs.Config) { friend.Field(c).NoDebts = true },
-		"compressed":    func(c *evs.Config) { c.Compress = evs.CompressS2 },
-	} {
+	for name, compress := range map[string]evs.Compression{"older member": evs.CompressNone, "compressed": evs.CompressS2} {
 		for _, members := range []int{3, 10} {
 			t.Run(fmt.Sprint(name, " ", members), func(t *testing.T) {
-				run(t, members, func(c *evs.Config) { patient(members)(c); adjust(c) }, func(w *world) {
+				run(t, members, func(c *evs.Config) { patient(members)(c); c.Compress = compress }, func(w *world) {
+					if compress == evs.CompressNone {
+						w.downgrade(1)
+					}
 					w.stop(3, "a", work)
 					w.read(3, 1e9)
 					w.stop(1, "idle", other)
@@ -256,7 +255,7 @@ func TestLogSaysWhenSendersBeginAndCeaseToWait(t *testing.T) {
 		}
 		h := w.stop(1, name, work)
 		reader := fmt.Sprintf("at=1 handle=%d name=%q pid=100", h.ID(), name)
-		begins := []string{`"all sends wait for a slow reader" at=2 member=1`, `"a reader is slow, and its senders wait" ` + reader}
+		begins := []string{`"sends wait for a slow reader" at=2 member=1`, `"a reader is slow, and its senders wait" ` + reader}
 		ends := []string{`"sends no longer wait for a slow reader" at=2 member=1`, `"senders no longer wait for a reader" ` + reader}
 		s := w.send(2, flood)
 		time.Sleep(7 * time.Second)

@@ -14,6 +14,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -42,6 +43,7 @@ type world struct {
 	ctx        context.Context
 	members    int
 	adjust     func(*evs.Config)
+	older      evs.ProcessorID // the processor that acts as one of an older release; 0 = none
 	processors map[evs.ProcessorID]*evs.Processor
 	programs   sync.WaitGroup
 }
@@ -75,8 +77,19 @@ func (w *world) start(id evs.ProcessorID) {
 	}
 	p, err := evs.New(c)
 	testenv.Must(w.t, err)
+	if id == w.older {
+		friend.Of(p).ActAsOlder()
+	}
 	w.processors[id] = p
 	w.programs.Go(func() { w.failed("Start", p.Start(w.ctx)) })
+}
+
+// downgrade replaces a processor by one that obeys no notices.
+func (w *world) downgrade(id evs.ProcessorID) {
+	testenv.Must(w.t, w.processors[id].Close())
+	w.older = id
+	w.start(id)
+	w.awaitAll()
 }
 
 // awaitAll returns when each processor is in a configuration with all others.
