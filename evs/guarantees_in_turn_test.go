@@ -258,7 +258,7 @@ func TestCopiedBacklogOfEmptyMessagesInTurnIsBounded(t *testing.T) {
 	testenv.NotShort(t)
 	const history = 3 << 20
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
-		ps := startWithHistory(t, c, history, func(p *evs.Processor) { friend.Of(p).ActAsOlder() })
+		ps := startWithHistory(t, c, history, func(p *evs.Processor) { friend.Of(p).RefuseDebts() })
 		sender := openTopics(t, ps[1], evs.HandleOptions{})
 		h := openTopics(t, ps[2], evs.HandleOptions{QueueBytes: history / 2}, topic(0))
 		heap := func() int {

@@ -155,7 +155,7 @@ func (w *world) startProcessors() {
 		testenv.Must(w.t, err)
 		w.t.Cleanup(func() { p.Close() })
 		if w.mixed && i == count-1 {
-			friend.Of(p).ActAsOlder()
+			friend.Of(p).RefuseDebts()
 		}
 		w.processors = append(w.processors, p)
 		w.running.Go(func() { w.failed("start", p.Start(w.ctx)) })

@@ -78,7 +78,7 @@ func (w *world) start(id evs.ProcessorID) {
 	p, err := evs.New(c)
 	testenv.Must(w.t, err)
 	if id == w.older {
-		friend.Of(p).ActAsOlder()
+		friend.Of(p).RefuseDebts()
 	}
 	w.processors[id] = p
 	w.programs.Go(func() { w.failed("Start", p.Start(w.ctx)) })
