@@ -91,7 +91,7 @@ func compile(t *testing.T, dir, name string, flags ...string) []string {
 func withPython(file, kind string) builder {
 	return func(t *testing.T) []string {
 		testenv.NeedCommand(t, "python3")
-		return []string{"env", "PYTHONPATH=" + top + "/evs/python", "python3", "-B", source(t, file), kind}
+		return []string{"env", "PYTHONPATH=" + top + "/evs/python", "PYTHONPYCACHEPREFIX=" + rig.Scratch("pycache"), "python3", source(t, file), kind}
 	}
 }
 
