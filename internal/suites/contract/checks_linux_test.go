@@ -39,7 +39,7 @@ func closeInALongStopReportsNoLoss(t *testing.T, c client) {
 	settled, other := startProbe(t, c.probe(t), p.sending.Socket), startProbe(t, goClient.probe(t), p.sending.Socket)
 	settled.must(t, "join", "send 1 16", "receive")
 	other.must(t, "leave") // It has connected.
-	testenv.Must(t, p.receiving.Daemon.Signal(syscall.SIGSTOP))
+	freeze(t, p.receiving.Daemon)
 	other.must(t, "send 1 16")
 	testenv.Must(t, p.sending.Daemon.Signal(syscall.SIGTERM))
 	p.sending.Daemon.Await(t, "the stop is waiting")
@@ -72,7 +72,7 @@ func cancelledSendIsWholeOrAbsent(t *testing.T, c client) {
 	var succeeded []string
 	for i, micros := range limits {
 		if micros == 20_000 && s.server != nil {
-			testenv.Must(t, s.server.Signal(syscall.SIGSTOP))
+			freeze(t, s.server)
 		}
 		if s.probe.ask(t, fmt.Sprint("cancel ", size, " ", micros)) == "ok" {
 			succeeded = append(succeeded, attempted[i])

@@ -5,9 +5,11 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"stampede/internal/testkit/rig"
@@ -145,6 +147,18 @@ func (s *scene) next(t *testing.T, count int) []string {
 	rig.Until(t, "the commands are applied", func() bool { return len(s.witness.lines(t, appliedLine)) >= s.seen+count })
 	s.seen += count
 	return s.witness.lines(t, appliedLine)[s.seen-count : s.seen]
+}
+
+// freeze stops a process. The signal alone is not enough, because its threads run on until one of them has got it.
+func freeze(t *testing.T, p *rig.Process) {
+	testenv.Must(t, p.Signal(syscall.SIGSTOP))
+	rig.Until(t, "all threads have stopped", func() bool {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", p.Pid))
+		return !slices.ContainsFunc(threads, func(path string) bool {
+			status, err := os.ReadFile(path)
+			return err == nil && !strings.Contains(string(status), "(stopped)")
+		})
+	})
 }
 
 // labels returns how a witness shows the messages with a range of numbers.

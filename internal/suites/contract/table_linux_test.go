@@ -76,7 +76,9 @@ func (r row) with(change func(*row)) row {
 }
 
 var rows = []row{
-	daemonClient("Go, `Dial`", goClient, "evs.Handle"),
+	daemonClient("Go, `Dial`", goClient, "evs.Handle").with(func(r *row) {
+		r.end = r.end.and("internal/daemon TestStopBesideAReaderWithHoldLosesNoMessage")
+	}),
 	daemonClient("Go, `SocketOnly`", socketOnly),
 	daemonClient("Go, embedded", embedded, "evs.Processor").with(func(r *row) {
 		r.end = holds(successfulSendsArrive)
