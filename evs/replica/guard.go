@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
+	"strconv"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
@@ -66,7 +68,15 @@ func (p *panicError) Error() string {
 	if p.command > 0 && p.dir != "" {
 		place += fmt.Sprintf("; to see it, run: stampede replica log %s --uncommitted --from %d --until %[2]d", shellWord(p.dir), p.entry)
 	}
-	return fmt.Sprintf("the machine has panicked: %v%s\n%s", p.cause, place, p.stack)
+	return fmt.Sprintf("the machine has panicked: %s%s\n%s", quotedIfUnprintable(p.cause.Error()), place, p.stack)
+}
+
+// quotedIfUnprintable keeps the text of a panic on one line, and harmless to a terminal. It often repeats a client's command.
+func quotedIfUnprintable(text string) string {
+	if utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return text
+	}
+	return strconv.Quote(text)
 }
 
 // shellWord returns a path as one word for a shell.

@@ -101,6 +101,34 @@ func TestReplayRefusesWhatItCannotVouchFor(t *testing.T) {
 	})
 }
 
+func TestReplaySaysHowFarItHasCompared(t *testing.T) {
+	withChains(t, nil, func(s *chains) {
+		s.fill(1, 8)
+		files := s.backups(1)
+		_, _, second, err := s.replay(nil, ReplayOptions{}, files[1])
+		testenv.Must(s.T, err)
+		snapshot := second.First - 1
+		for _, x := range []struct {
+			name    string
+			machine Machine
+			until   uint64
+			paths   []string
+			want    uint64
+		}{
+			{"two backups", new(chain), 0, files[:2], snapshot},
+			{"no machine", nil, 0, files[:2], 0},
+			{"an end before the second snapshot", new(chain), snapshot - 1, files[:2], 0},
+			{"other rules and one backup", &chain{salt: 1}, 0, files[1:2], 0},
+			{"other rules and one backup twice", &chain{salt: 1}, 0, []string{files[1], files[1]}, 0},
+		} {
+			_, _, info, err := s.replay(x.machine, ReplayOptions{Until: x.until}, x.paths...)
+			if err != nil || info.Compared != x.want {
+				s.Errorf("with %s, Replay has compared up to entry %d, want %d: %v", x.name, info.Compared, x.want, err)
+			}
+		}
+	})
+}
+
 func TestReplayEndsWithItsContextOrAnErrorOfEach(t *testing.T) {
 	withChains(t, nil, func(s *chains) {
 		enough := errors.New("enough")
@@ -283,6 +311,23 @@ func TestCommandThatPanicsCanBeFoundAndDropped(t *testing.T) {
 			s.Errorf("the restored service has %d steps, and had %d", len(steps), before)
 		}
 	})
+}
+
+// picky is a Machine that panics with its command.
+type picky struct{ noMachine }
+
+func (picky) Apply(command []byte) []byte { panic("unknown: " + string(command)) }
+
+func TestCommandInAPanicStaysText(t *testing.T) {
+	for command, want := range map[string]string{
+		"1grüße":   `unknown: 1grüße`,
+		"1\x1b[2J": `"unknown: 1\x1b[2J"`,
+		"1\u009b":  `"unknown: 1\u009b"`,
+		"1\x9b":    `"unknown: 1\x9b"`,
+	} {
+		_, err := Replay(t.Context(), picky{}, ReplayOptions{}, writeBackup(t, 1, command))
+		wantError(t, err, "the machine has panicked: "+want+", in entry 1, command 1")
+	}
 }
 
 // FuzzReplay gives Replay backups whose last checksum is right, so that their contents reach the sessions.

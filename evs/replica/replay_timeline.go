@@ -24,6 +24,7 @@ type timeline struct {
 	sources    []*source // by the index of their snapshots
 	uncompared []*source // the end of sources whose snapshots have not been reached
 	tail       *source   // the source with the newest uncommitted entries, or nil
+	start      uint64    // the index of the snapshot that was restored
 	info       ReplayInfo
 }
 
@@ -48,9 +49,8 @@ func (t *timeline) play(paths []string) error {
 	if err := t.begin(); err != nil {
 		return err
 	}
-	start := t.applied()
 	for _, s := range t.sources {
-		isOlder := s.Snapshot.Index < start && s.Committed < start
+		isOlder := s.Snapshot.Index < t.start && s.Committed < t.start
 		if isOlder || t.hasReachedUntil() {
 			continue
 		}
@@ -124,20 +124,20 @@ func (t *timeline) begin() error {
 	if err := s.check(t.ctx); err != nil {
 		return err
 	}
-	start := s.Snapshot.Index
-	t.info.First = max(t.from, start+1)
-	lacksFirst := t.from != 0 && max(t.from, 2) <= start // Entry 1 founds the service, and has no commands.
-	if lacksFirst || t.until != 0 && t.until < start {
-		return fmt.Errorf("%s has the entries up to %d only as a snapshot: add the archive, or an earlier backup", s.Path, start)
+	t.start = s.Snapshot.Index
+	t.info.First = max(t.from, t.start+1)
+	lacksFirst := t.from != 0 && max(t.from, 2) <= t.start // Entry 1 founds the service, and has no commands.
+	if lacksFirst || t.until != 0 && t.until < t.start {
+		return fmt.Errorf("%s has the entries up to %d only as a snapshot: add the archive, or an earlier backup", s.Path, t.start)
 	}
-	if start == 0 {
+	if t.start == 0 {
 		return cmp.Or(t.player.begin(nil), t.compareSnapshots())
 	}
 	if err := t.player.begin(s.Data()); err != nil {
 		return s.explain(err)
 	}
-	if t.applied() != start {
-		return fmt.Errorf("%s has the snapshot of entry %d in place of %d: use another one", s.Path, t.applied(), start)
+	if t.applied() != t.start {
+		return fmt.Errorf("%s has the snapshot of entry %d in place of %d: use another one", s.Path, t.applied(), t.start)
 	}
 	return t.compareSnapshots()
 }
@@ -234,6 +234,9 @@ func (t *timeline) compareSnapshots() error {
 		if err := t.player.compare(s.Data()); err != nil {
 			return s.explain(err)
 		}
+		if t.player.machine != nil && at.Index > t.start {
+			t.info.Compared = at.Index
+		}
 	}
 	return nil
 }
@@ -259,7 +262,8 @@ func (t *timeline) end() error {
 	case wanted <= last:
 		return nil
 	case wanted <= last+t.info.Omitted:
-		return fmt.Errorf("entry %d is not known to be committed, unlike those up to %d: ask for uncommitted entries, too", wanted, last)
+		return fmt.Errorf("entry %d is not known to be committed, unlike those up to %d: "+
+			"add --uncommitted, or set ReplayOptions.Uncommitted", wanted, last)
 	}
 	return fmt.Errorf("the log ends at entry %d, before entry %d: add a later backup, or the directory of another replica",
 		last+t.info.Omitted, max(t.until, t.from))
