@@ -16,13 +16,45 @@ import (
 type Clock struct {
 	Wall func() time.Time // returns the time on this host's own clock; default: time.Now
 
-	began    time.Time
 	settled  chan struct{} // closed when another replica has reported its time, or after a second without a report
 	settle   func()
 	only     func() bool // reports whether this replica is the service's only voter
 	mu       sync.Mutex
-	clocks   map[evs.ProcessorID]time.Time // what each replica's clock showed when this Clock started, computed from its latest report
-	hasOther bool                          // whether another replica has ever reported its time
+	reports  map[evs.ProcessorID]report // the latest of each replica
+	hasOther bool                       // whether another replica has ever reported its time
+}
+
+const (
+	reportInterval = time.Second
+	// driftDivisor says by which part two clocks may differ in their speed. NTP slews a clock by at most half of that.
+	driftDivisor = 1000
+)
+
+// report is a message with a replica's time.
+type report struct {
+	told    time.Time // the time in the message
+	arrived time.Time // for its monotonic reading
+	shown   time.Time // what the replica's clock showed at the arrival, which is after told if the message was late
+}
+
+// followedBy returns the next report of the same replica. own is the time of this host.
+//
+// A late report would set the agreed time back, and keys with a deadline from that time would expire early once it has caught
+// up. So the previous report continues, as far as this host's clock confirms that. It continues a little slower, so that a
+// drift of the clocks cannot add up.
+func (r report) followedBy(next report, own time.Time) report {
+	if r.told.Sub(next.told) > reportInterval { // Reports arrive in order, so that clock was set back.
+		return next
+	}
+	age := next.arrived.Sub(r.arrived)
+	continued := r.shown.Add(age - age/driftDivisor)
+	if own.Before(continued) {
+		continued = own
+	}
+	if continued.After(next.told) {
+		next.shown = continued
+	}
+	return next
 }
 
 // Now returns the time. Right after the start it waits until another replica has told its time, up to a second. After that it returns the zero
@@ -36,11 +68,16 @@ func (c *Clock) Now() time.Time {
 	if c.only != nil && !c.hasOther && !c.only() {
 		return time.Time{}
 	}
-	if len(c.clocks) == 0 {
+	if len(c.reports) == 0 {
 		return c.wall()
 	}
-	list := slices.SortedFunc(maps.Values(c.clocks), time.Time.Compare)
-	return list[(len(list)-1)/2].Add(time.Since(c.began)) // of two, the one that is behind: what has expired is gone
+	now := time.Now()
+	times := make([]time.Time, 0, len(c.reports))
+	for _, r := range c.reports {
+		times = append(times, r.shown.Add(now.Sub(r.arrived)))
+	}
+	slices.SortFunc(times, time.Time.Compare)
+	return times[(len(times)-1)/2] // of two, the one that is behind: what has expired is gone
 }
 
 func (c *Clock) wall() time.Time {
@@ -52,7 +89,8 @@ func (c *Clock) wall() time.Time {
 
 // start begins to use the clocks of the others: Now waits for them.
 func (c *Clock) start() {
-	c.began, c.settled, c.clocks = time.Now(), make(chan struct{}), map[evs.ProcessorID]time.Time{}
+	c.settled = make(chan struct{})
+	c.reports = map[evs.ProcessorID]report{}
 	c.settle = sync.OnceFunc(func() { close(c.settled) })
 }
 
@@ -63,7 +101,7 @@ func (c *Clock) run(ctx context.Context, h *evs.Handle, name string) error {
 	defer c.settle()
 	all := []evs.Group{evs.GroupNamed(name + "#time")}
 	tell := func(ask byte) {
-		h.TryMcastGroups(evs.Unordered, all, binary.LittleEndian.AppendUint64([]byte{ask}, uint64(c.wall().UnixNano())))
+		h.TryMcastGroups(evs.FIFO, all, binary.LittleEndian.AppendUint64([]byte{ask}, uint64(c.wall().UnixNano())))
 	}
 	if err := h.Join(ctx, all...); err != nil {
 		return err
@@ -74,7 +112,7 @@ func (c *Clock) run(ctx context.Context, h *evs.Handle, name string) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	go func() {
-		for tick := time.NewTicker(time.Second); ; {
+		for tick := time.NewTicker(reportInterval); ; {
 			select {
 			case <-tick.C:
 				tell(0)
@@ -109,7 +147,11 @@ func (c *Clock) hear(from evs.ProcessorID, t time.Time, other bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hasOther = c.hasOther || other
-	c.clocks[from] = t.Add(-time.Since(c.began))
+	r := report{told: t, arrived: time.Now(), shown: t}
+	if previous, ok := c.reports[from]; ok {
+		r = previous.followedBy(r, c.wall().Round(0)) // Without its monotonic reading, which would hide a step of the clock.
+	}
+	c.reports[from] = r
 }
 
 // keep forgets the clocks of processors that are gone. A processor that is alone keeps all: its own clock may be wrong, and the others may
@@ -120,7 +162,7 @@ func (c *Clock) keep(members []evs.Member) {
 	if len(members) == 1 {
 		return
 	}
-	maps.DeleteFunc(c.clocks, func(id evs.ProcessorID, _ time.Time) bool {
+	maps.DeleteFunc(c.reports, func(id evs.ProcessorID, _ report) bool {
 		return !slices.ContainsFunc(members, func(m evs.Member) bool { return m.ID == id })
 	})
 }

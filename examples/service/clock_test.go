@@ -13,7 +13,8 @@ import (
 func TestClock(t *testing.T) {
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var ahead [4]atomic.Int64
-		var clocks [4]Clock
+		ahead[3].Store(int64(time.Hour))
+		clocks := startClocks(t, c, func(id int) time.Duration { return time.Duration(ahead[id].Load()) })
 		check := func(when string) {
 			t.Helper()
 			for id := 1; id <= 3; id++ {
@@ -22,13 +23,6 @@ func TestClock(t *testing.T) {
 				}
 			}
 		}
-		ahead[3].Store(int64(time.Hour))
-		for id := 1; id <= 3; id++ {
-			clocks[id].Wall = func() time.Time { return time.Now().Add(time.Duration(ahead[id].Load())) }
-			clocks[id].start()
-			go clocks[id].run(t.Context(), c.Handle(evs.ProcessorID(id)), "x")
-		}
-		time.Sleep(2 * time.Second)
 		check("at first")
 		ahead[3].Store(0)
 		ahead[1].Store(int64(time.Hour))
@@ -49,6 +43,63 @@ func TestClock(t *testing.T) {
 			t.Errorf("at a processor that is alone, the clock is %v behind", d)
 		}
 	})
+}
+
+// startClocks runs a clock at each of three processors. ahead says by how much each host's own clock is wrong.
+func startClocks(t *testing.T, c *evstest.Cluster, ahead func(id int) time.Duration) (clocks *[4]Clock) {
+	clocks = new([4]Clock)
+	for id := 1; id <= 3; id++ {
+		clocks[id].Wall = func() time.Time { return time.Now().Add(ahead(id)) }
+		clocks[id].start()
+		go clocks[id].run(t.Context(), c.Handle(evs.ProcessorID(id)), "x")
+	}
+	time.Sleep(2 * time.Second)
+	return clocks
+}
+
+// A clock that fell behind would give keys deadlines that come early once it catches up.
+func TestLateReportsDoNotSetTheClockBack(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		clocks := startClocks(t, c, func(int) time.Duration { return 0 })
+		c.Disturb(evstest.Faults{Delay: 100 * time.Millisecond})
+		for range 100 {
+			time.Sleep(100 * time.Millisecond)
+			for id := 1; id <= 3; id++ {
+				if d := time.Since(clocks[id].Now()); d < 0 || d > 20*time.Millisecond {
+					t.Fatalf("the clock at processor %d is %v behind", id, d)
+				}
+			}
+		}
+	})
+}
+
+// What the others no longer tell must not pass for a delay, or one wrong clock would prevail at its own host.
+func TestOwnClockDoesNotOutvoteTheOthers(t *testing.T) {
+	for name, ahead := range map[string]func(id int, age time.Duration) time.Duration{
+		"the others are corrected": func(id int, age time.Duration) time.Duration {
+			if id == 1 || age < 5*time.Second {
+				return 10 * time.Second
+			}
+			return 0
+		},
+		"it runs fast": func(id int, age time.Duration) time.Duration { // Its monotonic clock does, too, so the others seem slow.
+			if id == 1 {
+				return 0
+			}
+			return -age / 2000
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+				began := time.Now()
+				clocks := startClocks(t, c, func(id int) time.Duration { return ahead(id, time.Since(began)) })
+				time.Sleep(20 * time.Second)
+				if d := clocks[1].Now().Sub(clocks[2].Wall()); d.Abs() > 3*time.Millisecond {
+					t.Errorf("the clock at processor 1 is %v ahead of the others", d)
+				}
+			})
+		})
+	}
 }
 
 // A replica that has been alone since its start does not trust the clock of its host, unless it is the only voter.
