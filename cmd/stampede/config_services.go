@@ -31,6 +31,9 @@ func checkServiceUsers(ctx context.Context, r *remote, e *conf.Settings, status 
 		return fmt.Errorf("cannot tell whether this version would refuse a running program: %w", err)
 	}
 	policy := policyOf(&e.Daemon)
+	if e.Origin("daemon.admin-users") == conf.FromDefault {
+		policy.Admin.UIDs = nil // The default names the user of this process, who need not be the daemon's.
+	}
 	owner := processIDs(status.PID, "Uid") // the real, effective, saved and file system user
 	var refusals []error
 	for _, c := range clients {
