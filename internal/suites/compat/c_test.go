@@ -41,6 +41,6 @@ func (r *release) testC(t *testing.T) {
 	}
 
 	output(t, dir, "cc", "-O2", "-I"+filepath.Join(sources, "include"), filepath.Join(sources, "examples/witness.c"), "older/libevs.a", "-pthread", "-o", "witness")
-	// Up to 0.4.0, a witness that cannot keep its rate never receives, so the rate suits a busy machine.
+	// The rate suits a busy machine.
 	r.lab(t, "--faults", "kill", "--daemon", "--rate", "50", "--client", filepath.Join(dir, "witness"))
 }

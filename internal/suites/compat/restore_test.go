@@ -46,29 +46,19 @@ func increment(t *testing.T, hosts []*serviceHost, to int) {
 	}
 }
 
-// testMemory upgrades a released kv that runs in memory. The present program refuses the flags at the first host, and
-// nothing is lost. With one more flag, the upgrade goes on.
+// testMemory upgrades a released kv that runs in memory host by host, and nothing is lost.
 func (r *release) testMemory(t *testing.T) {
 	older, newer := r.buildKV(t)
-	hosts := newServiceHosts(t, 3, "-voters", "1,2,3", "-detect", "20s", "-timeout", "5m")
+	hosts := newServiceHosts(t, 3, "-voters", "1,2,3", "-in-memory", "-detect", "20s", "-timeout", "5m")
 	for _, h := range hosts {
 		h.dir = ""
 		h.start(t, older)
 	}
 	increment(t, hosts, 1)
-	hosts[0].stop(t)
-	hosts[0].start(t, newer)
-	<-hosts[0].process.Ended
-	if log := hosts[0].process.Log(t); hosts[0].process.Cmd.ProcessState.ExitCode() != 2 || !strings.Contains(log, "-in-memory") {
-		t.Fatalf("the present program ends with %v: %s", hosts[0].process.Cmd.ProcessState, log)
-	}
-	increment(t, hosts[1:], 2)
 	for i, h := range hosts {
-		if i > 0 {
-			h.stop(t)
-		}
-		h.start(t, newer, "-in-memory")
-		increment(t, hosts, 3+i)
+		h.stop(t)
+		h.start(t, newer)
+		increment(t, hosts, 2+i)
 	}
 }
 
