@@ -20,7 +20,8 @@ type openStreams struct {
 
 // Close makes Send fail, waits up to five seconds for the results of the commands that Send has accepted, and ends the
 // Stream. Nil means that all of them have taken effect. Otherwise the error wraps ErrUnknown, and Submitted tells which
-// may have. The results need not be received, but they still can be.
+// may have. The results need not be received, but they still can be. They come from the Machine, so call Close neither
+// from it or from a function of Read, nor with a lock that it needs.
 func (s *Stream) Close() error {
 	w := &s.window
 	s.d.mu.Lock()

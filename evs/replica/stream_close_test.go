@@ -118,3 +118,32 @@ func TestUnreceivedResultsDoNotDelayClose(t *testing.T) {
 		testenv.Must(t, r.Close())
 	})
 }
+
+// One goroutine may close for a signal, while another checks the error.
+func TestEachCloseReportsTheLoss(t *testing.T) {
+	forEachClose(t, replica.Options{}, func(t *testing.T, c *evstest.Cluster, s *replica.Stream, close func() error, _ func() int) {
+		c.Partition(1)
+		sendTimes(t, s, 10, "a")
+		for call := range 2 {
+			if err := close(); !errors.Is(err, replica.ErrUnknown) {
+				t.Errorf("call %d: %v", 1+call, err)
+			}
+		}
+	})
+}
+
+func TestCloseWithinTheMachineReportsWhatItHoldsUp(t *testing.T) {
+	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
+		var s *replica.Stream
+		closed := make(chan error, 1)
+		closer := wrong{counters{}, func([]byte) []byte {
+			closed <- s.Close()
+			return nil
+		}}
+		s = openVoters(t, c, replica.Options{}, closer)[0].NewStream()
+		sendTimes(t, s, 1, "a")
+		if err := <-closed; !errors.Is(err, replica.ErrUnknown) {
+			t.Error(err)
+		}
+	})
+}
