@@ -407,6 +407,15 @@ func TestWouldBlock(t *testing.T) {
 			cs[i].Limits.HistoryBytes, cs[i].Limits.SendQueueBytes, cs[i].Limits.MaxMessageBytes = 4<<20, 1<<20, 1<<16
 		}
 		hs := handles(t, open(t, cs))
+		// A call that waits for the other reader is in no deadlock, so that reader pauses only for two seconds.
+		total := make(chan int, 1)
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			const first = 4000 // fewer than the queue and two windows take
+			time.Sleep(2 * time.Second)
+			collect(t, hs[1], first)
+			collect(t, hs[1], <-total-first)
+		})
 		payload := make([]byte, 1000)
 		sent := 0
 		for {
@@ -429,10 +438,8 @@ func TestWouldBlock(t *testing.T) {
 			}
 			sent++
 		}
-		var wg sync.WaitGroup
-		for _, h := range hs {
-			wg.Go(func() { collect(t, h, sent) })
-		}
+		total <- sent
+		collect(t, hs[0], sent)
 		wg.Wait()
 	})
 }

@@ -41,6 +41,32 @@ func TestMessagesOfAnyLengthToAPausedClientAreADebt(t *testing.T) {
 	}
 }
 
+// The window of the sender alone is more than the limit of the client's queue would be without it.
+func TestLongSendQueueToAPausedClientStopsNobodyElse(t *testing.T) {
+	testenv.NotShort(t)
+	bubble.Run(t, func(t *testing.T) {
+		const history = 8 << 20
+		c := testConfig(t)
+		c.Limits = evs.Limits{HistoryBytes: history, SendQueueBytes: maxHeldHistories * history, MaxMessageBytes: 20_000}
+		r := serve(t, startProcessor(t, c), ServerOptions{})
+		paused := r.dial(evs.HandleOptions{WhenFull: evs.OverflowBlock, SocketOnly: true})
+		sender, payload := r.embeddedHandle(), make([]byte, 20_000)
+		go func() {
+			for sender.McastGroups(t.Context(), evs.Agreed, []evs.Group{group}, payload) == nil {
+			}
+		}()
+		time.Sleep(3 * time.Second)
+		for range 500 {
+			must(t, sender.McastGroups(testContext(t), evs.Agreed, []evs.Group{{'x'}}, payload))
+		}
+		must(t, sender.Flush(testContext(t)))
+		for range (maxHeldHistories + 1) * history / len(payload) {
+			_, err := paused.Receive(testContext(t), make([]evs.Event, 1))
+			must(t, err)
+		}
+	})
+}
+
 // The client floods its own group, and reads steadily on another goroutine. If the daemon saw its progress only in
 // large steps, the client would look blocked, and reliefs would let its backlog grow.
 func TestSlowClientWithARingDoesNotLookBlocked(t *testing.T) {

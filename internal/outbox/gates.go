@@ -124,7 +124,7 @@ func (s *Sender) keepTurn(turn *slowreader.Turn) {
 	case turn == nil || turn.IsEmpty():
 	case s.turn == nil && !s.closed.Load():
 		s.turn = turn
-	default: // A concurrent call has left its turn first.
+	default: // The sender is closed, or has the turn of a concurrent call.
 		s.queue.gates.End(turn)
 		if s.isRefused {
 			s.owner.Resume() // The refused message may have lost its place.
@@ -132,23 +132,40 @@ func (s *Sender) keepTurn(turn *slowreader.Turn) {
 	}
 }
 
-// noteRefused notes that a gate has refused a Try call, so that the sender's owner is told when to try again. The lock is held.
-func (s *Sender) noteRefused() {
+// noteRefused notes that a gate has refused a Try call, or that the queue has refused the next try after Owner.Resume. The
+// sender's owner is then told when to try again. The lock is held.
+func (s *Sender) noteRefused(byGate bool) {
+	o := s.queue
+	s.refusedBehind = 0
+	if !byGate {
+		s.refusedBehind = o.last
+	}
 	if !s.isRefused {
 		s.isRefused = true
-		s.queue.refusedSenders = append(s.queue.refusedSenders, s)
+		o.refusedSenders = append(o.refusedSenders, s)
 	}
 }
 
 // wakeTurns wakes the calls whose turn has come, and tells the owners of refused calls. The lock is held.
 func (o *Queue) wakeTurns() {
-	o.gated = endWaits(o.gated, func(w *waiter) (error, bool) { return nil, w.turn.IsReady() })
+	if o.gates.Advance(o.passAt) {
+		o.gated = endWaits(o.gated, func(w *waiter) (error, bool) { return nil, w.turn.IsReady() })
+	}
 	o.refusedSenders = slices.DeleteFunc(o.refusedSenders, func(s *Sender) bool {
-		// If another call has taken the turn, the refused one must try again to get a new one.
-		if s.turn == nil || s.turn.TakeMoved() {
+		if s.mayTryAgain() {
+			s.refusedBehind = 0
 			s.isRefused = s.turn != nil && s.turn.IsInLine()
+			s.isResumed = true
 			s.owner.Resume()
 		}
 		return !s.isRefused
 	})
+}
+
+// mayTryAgain reports whether what has refused the sender's Try call has changed. The lock is held.
+func (s *Sender) mayTryAgain() bool {
+	if s.refusedBehind != 0 {
+		return s.refusedBehind <= s.queue.queue.Sent()
+	}
+	return s.turn == nil || s.turn.TakeMoved() // If another call has taken the turn, the refused one needs a new one.
 }

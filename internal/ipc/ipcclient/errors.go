@@ -17,7 +17,7 @@ import (
 // The errors that a daemon can report. Package evs has the same values, and documents them.
 var (
 	ErrQueueFull           = errors.New("evs: the send queue is full, try again later")
-	ErrWouldBlock          = errors.New("evs: the send queue is full, and this handle's events are not received: receive events, then try again")
+	ErrWouldBlock          = errors.New("evs: the call would wait for ever, because this handle's events are not received: receive events, then try again")
 	ErrTooLarge            = errors.New("evs: the message is too long")
 	ErrNotJoined           = errors.New("evs: the handle has not joined a group: call Join first, or name the groups with McastGroups")
 	ErrTooManyGroups       = errors.New("evs: too many groups")

@@ -31,7 +31,7 @@ type Board struct {
 	gates Gatekeeper
 
 	notices    map[ID]posted            // one for each reader that has debtors
-	sendQueues map[wire.ProcessorID]int // last Report.SendQueue of each member
+	sendQueues map[wire.ProcessorID]int // last Report.SendQueue of each processor; it outlasts a member, as its backlog does
 	waits      map[uint16]postedWait    // last Wait for each of this processor's readers
 	waitsUntil int64                    // time (ns) until which some member counts as waiting for some reader
 }
@@ -111,16 +111,15 @@ func (b *Board) dropIf(isVoid func(ID) bool) {
 	}
 }
 
-// Enter begins a regular configuration. It forgets the reports of the members that have not come along from the last one,
+// Enter begins a regular configuration. It drops the notices of the members that have not come along from the last one,
 // because the report that has ended a notice may have been delivered without this processor.
-// If some member obeys no notices, it forgets all reports.
+// If some member obeys no notices, it drops all of them.
 func (b *Board) Enter(members, joined []wire.Member, usesNotices bool) {
 	hasComeAlong := func(id wire.ProcessorID) bool {
 		isIt := func(m wire.Member) bool { return m.ID == id }
 		return usesNotices && slices.ContainsFunc(members, isIt) && !slices.ContainsFunc(joined, isIt)
 	}
 	b.dropIf(func(reader ID) bool { return !hasComeAlong(reader.Processor) })
-	maps.DeleteFunc(b.sendQueues, func(id wire.ProcessorID, _ int) bool { return !hasComeAlong(id) })
 }
 
 // Expire drops what no report has repeated in time. The driver calls it about once in a Period.

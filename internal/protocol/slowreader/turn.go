@@ -15,7 +15,7 @@ import (
 type Turn struct {
 	places   []*place
 	waiting  int  // number of places that the present message needs, and that are in line
-	hasMoved bool // result of the next call of TakeMoved
+	hasMoved bool // whether a place has ceased to wait since the last call of TakeMoved
 }
 
 // A place is that of a turn at one gate.

@@ -1,11 +1,13 @@
 package slowreaders
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
 
 	"stampede/evs"
+	"stampede/evs/evstest"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -66,6 +68,35 @@ func TestRefusedSenderIsToldToTryAgain(t *testing.T) {
 	})
 }
 
+// The try that follows Resumed finds the send queue full of a neighbour's flood.
+func TestSenderThatTriesAtEachEventPassesAFullQueue(t *testing.T) {
+	run(t, 3, nil, func(w *world) {
+		w.Disturb(evstest.Faults{Delay: 10 * time.Millisecond})
+		paused := w.stop(readerID, "paused", work)
+		w.send(unrelatedID, flood)
+		time.Sleep(time.Second)
+		w.send(unrelatedID, load{to: other})
+		time.Sleep(300 * time.Millisecond)
+		h, events := w.open(unrelatedID, evs.HandleOptions{}), make([]evs.Event, 8)
+		h.TryReceive(events)
+		ctx, cancel := context.WithTimeout(w.ctx, 3*time.Second)
+		defer cancel()
+		for h.TryMcastGroups(evs.Agreed, work, make([]byte, 100_000)) != nil {
+			paused.Close()
+			_, err := h.Receive(ctx, events)
+			testenv.Must(w.t, err)
+		}
+	})
+}
+
+// The program's first wait is for itself. After the relief it waits only for the other reader, which is no deadlock.
+func TestBurstToTheOwnGroupWaitsForASteadyReader(t *testing.T) {
+	run(t, 3, useDefaultLimits, func(w *world) {
+		w.read(readerID, 1e6)
+		w.sendWith(w.open(unrelatedID, evs.HandleOptions{}, work...), new(sender), load{to: work, total: 8e6})
+	})
+}
+
 // The window of the flood alone is more than the eight histories at which a backlog would end without the send queues.
 func TestLongSendQueueOfAnotherMemberStopsNobodyElse(t *testing.T) {
 	longQueue := func(c *evs.Config) {
@@ -74,13 +105,18 @@ func TestLongSendQueueOfAnotherMemberStopsNobodyElse(t *testing.T) {
 		}
 	}
 	run(t, 4, longQueue, func(w *world) {
-		w.stop(readerID, "paused", work)
+		paused := w.stop(readerID, "paused", work)
 		flooder := w.send(firstFlooderID, flood)
 		time.Sleep(2 * time.Second)
+		flooder.stop.Store(true)
 		bystander := w.send(unrelatedID, unrelated)
 		time.Sleep(2 * time.Second)
 		if wait := bystander.longestWait(); wait > promptly || flooder.bytes.Load() < 8*history {
 			w.t.Errorf("the bystander has waited for %v, and the flood has sent %d bytes", wait, flooder.bytes.Load())
 		}
+		w.Crash(firstFlooderID) // The limit of the backlog must not fall with its sender.
+		time.Sleep(3 * time.Second)
+		_, err := paused.Receive(w.ctx, make([]evs.Event, 1))
+		testenv.Must(w.t, err)
 	})
 }
