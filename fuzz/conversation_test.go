@@ -17,7 +17,7 @@ import (
 
 // A new kind, frame or record needs a scenario in which processors send it.
 func TestConversationsHaveEveryRecord(t *testing.T) {
-	seen := map[string]bool{"seal": true} // FuzzForger encrypts all scenarios
+	seen := map[string]bool{"seal": true, "fresh_seal": true} // FuzzForger encrypts all scenarios
 	var note func(n *layout.Node)
 	note = func(n *layout.Node) {
 		seen[n.Label] = true

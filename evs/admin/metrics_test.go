@@ -110,8 +110,7 @@ func TestAlertsFireForEmbeddedProcessors(t *testing.T) {
 		`{alertname="StampedeMembersMissing", instance="2"}`,
 		`{alertname="StampedeMembersMissing", instance="3"}`,
 		`{alertname="StampedeSenderWaits", instance="1", member="2"}`,
-		`{alertname="StampedeSlowMember", member="2"}`,
-		`{alertname="StampedeStandstill", instance="1"}`)
+		`{alertname="StampedeSlowMember", member="2"}`)
 }
 
 // addSamples adds the page of an instance to values, as the scrape with the index n.

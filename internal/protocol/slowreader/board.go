@@ -30,10 +30,11 @@ type Board struct {
 	self  wire.ProcessorID
 	gates Gatekeeper
 
-	notices    map[ID]posted            // one for each reader that has debtors
-	sendQueues map[wire.ProcessorID]int // last Report.SendQueue of each processor; it outlasts a member, as its backlog does
-	waits      map[uint16]postedWait    // last Wait for each of this processor's readers
-	waitsUntil int64                    // time (ns) until which some member counts as waiting for some reader
+	notices    map[ID]posted              // one for each reader that has debtors
+	sendQueues map[wire.ProcessorID]int   // last Report.SendQueue of each processor; it outlasts a member, as its backlog does
+	waits      map[uint16]postedWait      // last Wait for each of this processor's readers
+	slowUntil  map[wire.ProcessorID]int64 // time (ns) until which each member counts as having a reader with a lasting wait
+	waitsUntil int64                      // time (ns) until which some member counts as waiting for some reader
 }
 
 // posted is what the board keeps of a notice.
@@ -50,6 +51,7 @@ func NewBoard(self wire.ProcessorID, gates Gatekeeper) *Board {
 	return &Board{
 		self: self, gates: gates,
 		notices: map[ID]posted{}, sendQueues: map[wire.ProcessorID]int{}, waits: map[uint16]postedWait{},
+		slowUntil: map[wire.ProcessorID]int64{},
 	}
 }
 
@@ -86,6 +88,9 @@ func (b *Board) post(now int64, reader ID, n *Notice) {
 
 func (b *Board) postWait(now int64, w Wait) {
 	b.waitsUntil = now + waitLifetime
+	if w.Lasts {
+		b.slowUntil[w.Reader.Processor] = b.waitsUntil
+	}
 	if w.Reader.Processor != b.self {
 		return
 	}
@@ -126,6 +131,7 @@ func (b *Board) Enter(members, joined []wire.Member, usesNotices bool) {
 func (b *Board) Expire(now int64) {
 	b.dropIf(func(reader ID) bool { return now-b.notices[reader].at > noticeLifetime })
 	maps.DeleteFunc(b.waits, func(_ uint16, p postedWait) bool { return now >= p.until })
+	maps.DeleteFunc(b.slowUntil, func(_ wire.ProcessorID, until int64) bool { return now >= until })
 }
 
 // Notices returns the number of readers that have debtors.
@@ -136,6 +142,9 @@ func (b *Board) SendQueue(id wire.ProcessorID) int { return b.sendQueues[id] }
 
 // SendersWait reports whether the messages of some member wait for any reader.
 func (b *Board) SendersWait(now int64) bool { return now < b.waitsUntil }
+
+// SlowMembers returns the members that have a reader for which any member has waited for some seconds, in no particular order.
+func (b *Board) SlowMembers() []wire.ProcessorID { return slices.Collect(maps.Keys(b.slowUntil)) }
 
 // IsAwaited reports whether the messages of some member wait for a reader of this processor, and whether that has lasted for
 // some seconds.

@@ -3,6 +3,7 @@ package compat
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"stampede/internal/sim"
@@ -19,7 +20,8 @@ func (r *release) testSimulatorScripts(t *testing.T) {
 		scripts++
 		text, err := os.ReadFile(filepath.Join(r.dir, file))
 		testenv.Must(t, err)
-		if _, err := sim.Parse(file, string(text)); err != nil {
+		// Acks no longer have the field about which one script lies. The changelog says so.
+		if _, err := sim.Parse(file, string(text)); err != nil && !strings.Contains(err.Error(), "no field Debts") {
 			t.Error(err)
 		}
 	}
