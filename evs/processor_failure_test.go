@@ -10,6 +10,7 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/friend"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 	"stampede/sock"
@@ -85,7 +86,10 @@ func TestNotReceived(t *testing.T) {
 	})
 	t.Run("Flush", func(t *testing.T) {
 		inBubble(t, func(t *testing.T) {
-			h := small(t)
+			// Accepted messages wait for a reader only beside an older member.
+			ps := newSmall(t, evs.CompressNone)
+			friend.Of(ps[1]).RefuseDebts()
+			h, _ := startSmall(t, ps)
 			// A Flush that still finds room in the history returns in order; the
 			// history is finite, and nobody takes from it.
 			var err error

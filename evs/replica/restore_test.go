@@ -46,6 +46,7 @@ func (s *fragileService) wantRestored(list ...int) {
 }
 
 func TestRestoredServiceWaitsForItsVoters(t *testing.T) {
+	testenv.NotShort(t)
 	for name, set := range map[string]func(context.Context, *replica.Replica) error{
 		"set three": func(ctx context.Context, r *replica.Replica) error { return r.SetVoters(ctx, 1, 2, 3) },
 		"set one":   func(ctx context.Context, r *replica.Replica) error { return r.SetVoters(ctx, 1) },
