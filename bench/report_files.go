@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"stampede/internal/text/outfile"
+	"stampede/internal/files/outfile"
 	"stampede/internal/text/printable"
 )
 

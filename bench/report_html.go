@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"stampede/internal/lab/fleet"
+	"stampede/internal/remote/fleet"
 	"stampede/internal/text/printable"
 	"stampede/internal/text/webpage"
 )

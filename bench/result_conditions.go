@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"stampede/internal/lab/fleet"
+	"stampede/internal/remote/fleet"
 )
 
 // conditions returns what the figures depend on besides the settings, with the values that each condition had.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"stampede/bench/internal/worker"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 func TestResultsAreAnArrayOfTheSchema(t *testing.T) {

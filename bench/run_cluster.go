@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stampede/bench/internal/worker"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 // cluster is all workers of a run, as the parent sees them.

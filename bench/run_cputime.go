@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stampede/bench/internal/worker"
-	"stampede/internal/lab/fleet"
+	"stampede/internal/remote/fleet"
 )
 
 // machineTime is the CPU time that machines had in an interval, by kind, in ns. It is summed over all their CPUs, and

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"stampede/internal/lab"
-	"stampede/internal/lab/fleet"
+	"stampede/internal/remote/fleet"
 	"stampede/internal/text/printable"
 )
 

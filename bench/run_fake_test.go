@@ -10,7 +10,7 @@ import (
 
 	"stampede/bench/internal/worker"
 	"stampede/evs"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 // hub is a group of engines in one process whose order is that of a lock. A

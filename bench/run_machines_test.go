@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"stampede/internal/lab/fleet"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/fleet"
+	"stampede/internal/remote/hosts"
 )
 
 func TestRunsWithoutAddressAreLeftOut(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 
 	"stampede/bench/internal/worker"
 	"stampede/internal/lab"
-	"stampede/internal/lab/fleet"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/fleet"
+	"stampede/internal/remote/hosts"
 )
 
 // site is where the hosts of a run are: in a lab, or on machines of their own. The zero site is the

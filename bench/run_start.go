@@ -14,7 +14,7 @@ import (
 	"stampede/bench/internal/worker"
 	"stampede/evs"
 	"stampede/internal/lab"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 // startWorker starts a worker on this machine.

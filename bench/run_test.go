@@ -19,7 +19,7 @@ import (
 	"stampede/bench/internal/worker"
 	"stampede/evs"
 	"stampede/internal/lab"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 	"stampede/internal/testkit/testenv"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 	"stampede/internal/testkit/bubble"
 )
 

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 )

@@ -11,8 +11,8 @@ import (
 
 	"stampede/batch"
 	"stampede/evs"
+	"stampede/internal/hub"
 	"stampede/internal/kernel/netif"
-	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 	"stampede/sock"

@@ -13,7 +13,7 @@ import (
 	"stampede/batch"
 	"stampede/evs"
 	"stampede/internal/friend"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 )

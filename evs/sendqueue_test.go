@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 )

@@ -12,7 +12,7 @@ import (
 
 	"stampede/evs"
 	"stampede/internal/friend"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 )

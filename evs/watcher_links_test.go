@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
 	"stampede/sock"

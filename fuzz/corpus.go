@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
-	"stampede/internal/text/outfile"
+	"stampede/internal/files/outfile"
 	"stampede/wire/layout"
 )
 

@@ -6,7 +6,7 @@ import (
 	"io"
 	"os"
 
-	"stampede/internal/text/outfile"
+	"stampede/internal/files/outfile"
 )
 
 // writeCapture lets dump fill the file of --write, which only this user may read. inputs are the files that dump reads.

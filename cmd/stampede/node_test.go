@@ -11,11 +11,11 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/check/verify"
 	"stampede/internal/daemon/conf"
 	"stampede/internal/lab"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify"
 )
 
 // nodes are the processes of a cluster.

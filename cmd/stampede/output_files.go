@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stampede/internal/text/outfile"
+	"stampede/internal/files/outfile"
 )
 
 // writesResults annotates a flag whose value is a file for results.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"stampede/internal/text/input"
+	"stampede/internal/files/input"
 	"stampede/internal/text/printable"
 )
 

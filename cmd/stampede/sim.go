@@ -18,10 +18,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/files/input"
+	"stampede/internal/files/outfile"
 	"stampede/internal/sim"
-	"stampede/internal/text/input"
-	"stampede/internal/text/outfile"
+	"stampede/internal/verify/trace"
 	"stampede/wire"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/pflag"
 
 	"stampede/bench"
+	"stampede/internal/files/input"
 	"stampede/internal/sim/throughput"
-	"stampede/internal/text/input"
 	"stampede/internal/text/spelling"
 	"stampede/internal/text/table"
 )

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"stampede/internal/check/verify"
+	"stampede/internal/verify"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"stampede/evs/engine"
-	"stampede/internal/check/trace"
-	"stampede/internal/check/verify"
 	"stampede/internal/sim/agenda"
+	"stampede/internal/verify"
+	"stampede/internal/verify/trace"
 )
 
 // world is a cluster in virtual time that uses only the exported API. It steps a processor only at

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 )
 
 // Cluster is a network in memory and the processors on it. Its methods end the test if they are

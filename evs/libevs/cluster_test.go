@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/check/verify"
 	"stampede/internal/lab"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify"
 )
 
 // site has three hosts, each with a daemon and two programs that use the installed library and

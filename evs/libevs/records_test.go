@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // section has the messages that a program received in one configuration.

@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"stampede/evs"
-	"stampede/internal/check/trace"
 	"stampede/internal/daemon"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify/trace"
 )
 
 // talk is a process of examples/talk.c, which uses only Corosync's interface and prints the

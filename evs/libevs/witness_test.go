@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"testing"
 
-	"stampede/internal/check/trace"
 	"stampede/internal/testkit/rig"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify/trace"
 )
 
 // witness is a process of examples/witness.c. It writes its trace to a pipe. The test keeps the

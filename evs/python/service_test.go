@@ -20,7 +20,7 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/sim/hub"
+	"stampede/internal/hub"
 )
 
 // numberer answers a command with its number and its text, and emits it with the topic number%2.

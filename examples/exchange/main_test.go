@@ -18,7 +18,7 @@ import (
 
 	"stampede/evs/replica"
 	"stampede/evs/replica/client"
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 	"stampede/internal/testkit/testenv"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 	"stampede/internal/testkit/testenv"
 )
 

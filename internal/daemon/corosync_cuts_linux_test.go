@@ -13,8 +13,8 @@ import (
 	"stampede/evs"
 	"stampede/internal/corosync"
 	"stampede/internal/corosync/abi"
+	"stampede/internal/hub"
 	"stampede/internal/ipc"
-	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 )
 

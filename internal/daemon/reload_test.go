@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/hub"
 	"stampede/internal/ipc"
-	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/bubble"
 	"stampede/internal/testkit/testenv"
 )

@@ -29,7 +29,7 @@ import (
 	"strconv"
 	"strings"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 // Interface is the name of the interface of a host's first link.

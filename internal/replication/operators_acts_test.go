@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 )
 
 // An act is something that an operator does at some sites, rightly or not. do reports whether it was possible.

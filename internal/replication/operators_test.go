@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 )
 
 var sequencesFlag = flag.Int("sequences", 200, "how many sequences of acts TestOperators plays")

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 )
 
 func (w *world) expectRules(at, version, revision int) {

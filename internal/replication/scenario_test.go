@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 )
 
 // Random worlds seldom find these stories, so they are played here. Chance still decides about details, and

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 )
 
 const ms = int64(1e6)

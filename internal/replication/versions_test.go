@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 	"stampede/internal/testkit/testenv"
 )
 

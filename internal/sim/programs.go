@@ -6,11 +6,11 @@ import (
 	"slices"
 
 	"stampede/batch"
-	"stampede/internal/check/trace"
 	"stampede/internal/protocol/core"
 	"stampede/internal/protocol/groups"
 	"stampede/internal/protocol/member"
 	"stampede/internal/protocol/slowreader"
+	"stampede/internal/verify/trace"
 	"stampede/order"
 	"stampede/wire"
 )

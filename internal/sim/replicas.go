@@ -8,7 +8,7 @@ import (
 
 	"stampede/internal/protocol/member"
 	"stampede/internal/replication"
-	"stampede/internal/sim/trial"
+	"stampede/internal/replication/trial"
 	"stampede/wire"
 )
 

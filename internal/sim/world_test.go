@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/check/trace"
 	"stampede/internal/protocol/links"
+	"stampede/internal/verify/trace"
 )
 
 func parse(t *testing.T, text string) *Script {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"stampede/evs/evstest"
-	"stampede/internal/check/linear"
+	"stampede/internal/verify/linear"
 )
 
 // recordFailover lets 48 callers share a Reader and another one send commands, while the Reader's replica fails.

@@ -10,8 +10,8 @@ import (
 	"sync"
 
 	"stampede/internal/corosync/cmap"
+	"stampede/internal/files/input"
 	"stampede/internal/protocol/seal"
-	"stampede/internal/text/input"
 )
 
 // Limits of a file.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 // Host is a host to test.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 	"stampede/internal/testkit/testenv"
 )
 

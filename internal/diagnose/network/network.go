@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"stampede/internal/diagnose/fabric"
+	"stampede/internal/files/outfile"
 	"stampede/internal/lab"
-	"stampede/internal/lab/fleet"
-	"stampede/internal/lab/hosts"
-	"stampede/internal/text/outfile"
+	"stampede/internal/remote/fleet"
+	"stampede/internal/remote/hosts"
 	"stampede/internal/text/printable"
 )
 

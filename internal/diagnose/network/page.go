@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stampede/internal/diagnose/fabric"
-	"stampede/internal/lab/fleet"
+	"stampede/internal/remote/fleet"
 	"stampede/internal/text/webpage"
 )
 

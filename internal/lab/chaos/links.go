@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/check/diagnosis"
+	"stampede/internal/verify/diagnosis"
 )
 
 // This file has the faults of one link of several. They leave each pair of hosts a link that works,

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/check/diagnosis"
+	"stampede/internal/verify/diagnosis"
 )
 
 func TestFaultsOfLinksLeaveOneThatWorks(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"stampede/internal/check/diagnosis"
+	"stampede/internal/verify/diagnosis"
 )
 
 // This file checks that each diagnosis in the processors' logs is true of the faults that the lab has

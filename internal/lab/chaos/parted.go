@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/check/diagnosis"
+	"stampede/internal/verify/diagnosis"
 )
 
 // checkParted returns an error if two healthy hosts were parted before end: no fault has touched

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/check/diagnosis"
+	"stampede/internal/verify/diagnosis"
 )
 
 func TestHealthyHostsThatArePartedAreFound(t *testing.T) {

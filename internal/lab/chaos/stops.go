@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/check/diagnosis"
+	"stampede/internal/verify/diagnosis"
 )
 
 // This file checks that an orderly stop loses no successful send. The traces alone cannot show that, because the

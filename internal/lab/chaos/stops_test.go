@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"stampede/internal/check/diagnosis"
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/diagnosis"
+	"stampede/internal/verify/trace"
 )
 
 func TestAStopThatLosesSuccessfulSendsIsFound(t *testing.T) {

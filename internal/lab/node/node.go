@@ -1,6 +1,6 @@
 // Package node runs one processor by itself, to see a cluster at work and to judge it.
 // It joins a group, sends numbered messages at a fixed rate, records what it sends and
-// receives as a trace (internal/check/trace), and leaves the cluster when it is stopped or has
+// receives as a trace (internal/verify/trace), and leaves the cluster when it is stopped or has
 // done its part.
 //
 // One goroutine sends. Another one receives and writes the trace, so that a slow or full
@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // Options describe what a node does. The fields have the names of the flags of `stampede node`.

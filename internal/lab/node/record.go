@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // recorder writes the trace, if there is one. Only the receiving goroutine uses config and

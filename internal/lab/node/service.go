@@ -17,9 +17,9 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/replica"
-	"stampede/internal/check/linear"
 	"stampede/internal/lab/ledger"
 	"stampede/internal/replication"
+	"stampede/internal/verify/linear"
 )
 
 // A node can also run a replica of a service of counters (Options.Service). Callers add to the counters and read

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"stampede/evs/replica"
-	"stampede/internal/check/linear"
+	"stampede/internal/verify/linear"
 )
 
 // maxBurst is the largest number of commands that a caller sends before it takes their results.

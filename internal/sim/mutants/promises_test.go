@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/check/verify"
+	"stampede/internal/verify"
 )
 
 // promises has two lists for each rule of docs/promises.md: the files that keep it, and some
@@ -16,15 +16,15 @@ import (
 var promises = map[string][2][]string{
 	"precedence": {
 		{"order/walk.go", "internal/protocol/member/machine_recovery.go"},
-		{"installed-after-gather", "internal/check/verify.TestBadTracesAreRejectedByTheirRule"},
+		{"installed-after-gather", "internal/verify.TestBadTracesAreRejectedByTheirRule"},
 	},
 	"sent": {
 		{"order/receive.go", "internal/protocol/member/machine_arrivals.go"},
-		{"positions-of-another-configuration", "internal/check/verify.TestBadTracesAreRejectedByTheirRule"},
+		{"positions-of-another-configuration", "internal/verify.TestBadTracesAreRejectedByTheirRule"},
 	},
 	"sent-once": {
 		{"batch/queue.go"},
-		{"batch.TestQueueOverConfigurations", "internal/check/verify.TestBadTracesAreRejectedByTheirRule"},
+		{"batch.TestQueueOverConfigurations", "internal/verify.TestBadTracesAreRejectedByTheirRule"},
 	},
 	"unchanged": {
 		{"wire/validator.go", "order/reassembly.go", "order/stream.go"},

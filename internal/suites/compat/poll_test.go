@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"stampede/evs"
-	"stampede/internal/check/trace"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify/trace"
 )
 
 // testPolling lets a sequencer that polls answer the program of a released daemon, so that datagrams have both

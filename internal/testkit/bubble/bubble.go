@@ -21,8 +21,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"stampede/internal/hub"
 	"stampede/internal/ipc/ipcio"
-	"stampede/internal/sim/hub"
 	"stampede/internal/testkit/testenv"
 )
 

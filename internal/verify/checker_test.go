@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/check/trace"
 	"stampede/internal/testkit/doctest"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify/trace"
 )
 
 // The order in which lives are added, and how they are interleaved, must not matter.
@@ -190,8 +190,8 @@ func TestRulesAreDocumented(t *testing.T) {
 		}
 		names[r.String()] = true
 	}
-	const command = "go test ./internal/check/verify -run TestRulesAreDocumented -update"
-	doctest.Generated(t, "../../../docs/promises.md", command, table+"\n", *update)
+	const command = "go test ./internal/verify -run TestRulesAreDocumented -update"
+	doctest.Generated(t, "../../docs/promises.md", command, table+"\n", *update)
 }
 
 // BenchmarkChecker checks a run in which five processors deliver messages of all of

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/check/trace"
 	"stampede/internal/testkit/testenv"
+	"stampede/internal/verify/trace"
 )
 
 var (

@@ -3,7 +3,7 @@ package verify
 import (
 	"slices"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // This file checks configuration events: Add checks each with what its own life

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // tail is the sequence of agreed and safe messages that the processors of one transition

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // script is a trace in the notation that the documentation of Rule explains. Tests

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // This file checks that all processors are told the same of the members of groups, at the same

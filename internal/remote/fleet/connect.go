@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 	"stampede/internal/text/printable"
 )
 

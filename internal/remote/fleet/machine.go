@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/cpu"
 
-	"stampede/internal/lab/hosts"
-	"stampede/internal/text/input"
+	"stampede/internal/files/input"
+	"stampede/internal/remote/hosts"
 )
 
 // Machine is a machine on which an agent runs.

@@ -8,7 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // world is an abstract group of processors without datagrams and clocks. It has streams

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // Options configures a Checker.

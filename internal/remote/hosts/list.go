@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unicode"
 
-	"stampede/internal/text/input"
+	"stampede/internal/files/input"
 	"stampede/internal/text/lazyregexp"
 )
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"stampede/internal/lab/hosts"
+	"stampede/internal/remote/hosts"
 )
 
 // machinesOf returns machines with the addresses in the texts.

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // none is an index that refers to nothing.

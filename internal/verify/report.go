@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"stampede/internal/check/trace"
-	"stampede/internal/text/input"
+	"stampede/internal/files/input"
+	"stampede/internal/verify/trace"
 )
 
 // Violation is a promise that was broken.

@@ -3,7 +3,7 @@ package verify
 import (
 	"iter"
 
-	"stampede/internal/check/trace"
+	"stampede/internal/verify/trace"
 )
 
 // configOrder is the order of the agreed and safe messages of the configuration
