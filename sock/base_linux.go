@@ -65,7 +65,7 @@ func (b *base) mark(fd, family int) {
 }
 
 // lookUpRoute returns a new connected socket, which the caller can ask about its route and must close. The socket is in the
-// network namespace of the descriptor beside. If from is the zero address, the kernel chooses the source.
+// network namespace of the descriptor beside.
 func (b *base) lookUpRoute(beside int, from netip.Addr, to netip.AddrPort) (int, error) {
 	p := b.plan
 	fd, err := netif.SocketBeside(beside, addressFamily(p.v6), unix.SOCK_DGRAM, unix.IPPROTO_UDP)
@@ -86,15 +86,6 @@ func (b *base) lookUpRoute(beside int, from netip.Addr, to netip.AddrPort) (int,
 		return -1, os.NewSyscallError("connect", err)
 	}
 	return fd, nil
-}
-
-// countSingle counts a call that has sent one datagram without a sendVector.
-func (b *base) countSingle(bytes int) {
-	c := &b.status.stats
-	c.SendCalls++
-	c.SentPackets++
-	c.SentDatagrams++
-	c.SentBytes += uint64(bytes)
 }
 
 func (b *base) setReceiveBuffer(fd int) int {

@@ -56,24 +56,6 @@ func number(on bool) int {
 // replace returns a new socket with the options of model, and closes old. The kernel still sends
 // what it keeps for a closed socket. After an error, replace returns old.
 func (o *outlets) replace(old, model int) (int, error) {
-	fd, err := o.newSocket(model)
-	if err != nil {
-		return old, err
-	}
-	// If reservePort has failed, the kernel would spread the arrivals over sockets that nobody reads.
-	if err = errors.Join(o.plan.confine(fd), sharePort(o.first, true), steerToFirst(o.first), sharePort(fd, true)); err == nil {
-		err = bind(fd, o.status.info.Local, o.plan.v6, &o.zones)
-	}
-	if err != nil {
-		unix.Close(fd)
-		return old, err
-	}
-	o.close(old)
-	return fd, nil
-}
-
-// newSocket returns a socket with the options of model, which is not bound yet.
-func (o *outlets) newSocket(model int) (int, error) {
 	p := o.plan
 	family, level, options := unix.AF_INET, unix.IPPROTO_IP, []int{unix.IP_MTU_DISCOVER, unix.IP_MULTICAST_TTL, unix.IP_MULTICAST_LOOP}
 	if p.v6 {
@@ -82,7 +64,7 @@ func (o *outlets) newSocket(model int) (int, error) {
 	}
 	fd, err := netif.SocketBeside(o.first, family, unix.SOCK_DGRAM|unix.SOCK_NONBLOCK, unix.IPPROTO_UDP)
 	if err != nil {
-		return -1, os.NewSyscallError("socket", err)
+		return old, os.NewSyscallError("socket", err)
 	}
 	inherit := func(level, option int) {
 		if v, err := unix.GetsockoptInt(model, level, option); err == nil {
@@ -101,6 +83,15 @@ func (o *outlets) newSocket(model int) (int, error) {
 	if p.multicast() {
 		setMulticastInterface(fd, p) // fails if the interface is gone; Rejoin sets it again
 	}
+	// If reservePort has failed, the kernel would spread the arrivals over sockets that nobody reads.
+	if err = errors.Join(p.confine(fd), sharePort(o.first, true), steerToFirst(o.first), sharePort(fd, true)); err == nil {
+		err = bind(fd, o.status.info.Local, p.v6, &o.zones)
+	}
+	if err != nil {
+		unix.Close(fd)
+		return old, err
+	}
+	o.close(old)
 	return fd, nil
 }
 

@@ -162,7 +162,11 @@ func (s *packetSender) sendShort(d *destination, parts [][]byte, bytes int) bool
 		return false
 	}
 	s.vector.begin(nil)
-	s.countSingle(bytes)
+	c := &s.status.stats
+	c.SendCalls++
+	c.SentPackets++
+	c.SentDatagrams++
+	c.SentBytes += uint64(bytes)
 	return true
 }
 
