@@ -19,13 +19,13 @@ jobs:
       # The tests make namespaces and cgroups, and mount overlays, which need a real file system below them.
       options: --privileged --init --volume /tmp --volume /var/lib/containers
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the step compat takes the releases from the history
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - uses: astral-sh/ruff-action@v3
+      - uses: astral-sh/ruff-action@v4.1.0
         with:
           args: --version # only installs it
       - run: git config --global --add safe.directory '*'
@@ -37,7 +37,7 @@ jobs:
     timeout-minutes: 90
     container: golang:1.27-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: go build -buildvcs=false -tags invariants -o checked ./cmd/stampede
       - run: ./checked sim --all --seeds 50000
       - run: ./checked sim --all --seeds 3000 --link-faults
@@ -48,7 +48,7 @@ jobs:
     timeout-minutes: 90
     container: golang:1.27-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the search takes the last release from the history
       - run: git config --global --add safe.directory '*'
@@ -58,7 +58,7 @@ jobs:
     runs-on: ubuntu-latest
     container: golang:1.27-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
       - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./...
         env:
           GOFLAGS: -buildvcs=false
