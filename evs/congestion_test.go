@@ -11,6 +11,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/hub"
 	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // floodSlowPort lets the first of three processors flood for a second, and on until the test ends. The port of the last
@@ -43,6 +44,7 @@ func floodSlowPort(t *testing.T, control evs.Switch) []*evs.Processor {
 }
 
 func TestAFloodDoesNotDelayOtherHandles(t *testing.T) {
+	testenv.NotShort(t)
 	hasOwnNetwork(t)
 	withBothHandles(t, testAFloodDoesNotDelayOtherHandles)
 }
@@ -96,6 +98,7 @@ func TestSmallSendsDoNotWaitForALongMessage(t *testing.T) {
 }
 
 func TestASlowPortIsNamedAndItsWaitsAreCounted(t *testing.T) {
+	testenv.NotShort(t)
 	hasOwnNetwork(t)
 	bubble.Run(t, func(t *testing.T) {
 		p := floodSlowPort(t, evs.SwitchAuto)[0]

@@ -319,6 +319,7 @@ func TestUnchangedLinksDoNotWaitForStart(t *testing.T) {
 }
 
 func TestProcessorKeepsItsLinkIfNoNewOneOpens(t *testing.T) {
+	testenv.NotShort(t)
 	testenv.Real(t)
 	hasOwnNetwork(t)
 	c, other := configs(t, 1, unicast)[0], open(t, configs(t, 1, unicast))[0]

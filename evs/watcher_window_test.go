@@ -10,6 +10,7 @@ import (
 	"stampede/evs"
 	"stampede/internal/hub"
 	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 	"stampede/sock"
 )
 
@@ -53,6 +54,7 @@ func TestOneJumboHostLeavesTheWindowWhole(t *testing.T) {
 }
 
 func TestSmallReceiveBufferIsLoggedOnceIfItHoldsASenderBack(t *testing.T) {
+	testenv.NotShort(t)
 	hasOwnNetwork(t)
 	for name, c := range map[string]struct {
 		small  int           // index of the processor with the small buffer

@@ -9,11 +9,13 @@ import (
 
 	"stampede/evs"
 	"stampede/evs/evstest"
+	"stampede/internal/testkit/testenv"
 )
 
 // TestChaos lets counters go through all faults, and checks that they agree afterwards, and have lost
 // nothing.
 func TestChaos(t *testing.T) {
+	testenv.NotShort(t)
 	runs := 20
 	if testing.Short() {
 		runs = 3

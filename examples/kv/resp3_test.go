@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/tidwall/redcon"
+
+	"stampede/internal/testkit/testenv"
 )
 
 // After HELLO 3, replies have the types of version 3 of the protocol, also in transactions and after replies in version 2.
@@ -35,6 +37,7 @@ func TestHello(t *testing.T) {
 
 // A client may send everything before it reads the first reply.
 func TestUnreadReplies(t *testing.T) {
+	testenv.NotShort(t)
 	_, address := open(t, 1)
 	c, err := net.Dial("tcp", address)
 	if err != nil {

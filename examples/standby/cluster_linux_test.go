@@ -109,7 +109,7 @@ func awaitReady(t *testing.T, p *rig.Process, logged int) {
 
 func buildCopy(t *testing.T) string {
 	program := rig.Scratch("standby")
-	rig.Build(t, "env", "CGO_ENABLED=0", "go", "build", "-o", program)
+	rig.Build(t, "go", "build", "-ldflags=-s", "-o", program)
 	return program
 }
 

@@ -16,6 +16,7 @@ import (
 	"stampede/internal/hub"
 	"stampede/internal/ipc"
 	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 const (
@@ -160,6 +161,7 @@ func TestCPGRollCallWithLateAnswersIsRepeated(t *testing.T) {
 }
 
 func TestCPGRollCallSucceedsWhenTheNetworkStaysSlow(t *testing.T) {
+	testenv.NotShort(t)
 	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
 		c.late.Store(int32(other.id))
 		h.program.send("slow")

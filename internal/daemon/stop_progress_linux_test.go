@@ -17,6 +17,7 @@ import (
 	"stampede/internal/friend"
 	"stampede/internal/ipc"
 	"stampede/internal/testkit/bubble"
+	"stampede/internal/testkit/testenv"
 )
 
 // log returns what the daemon has logged.
@@ -180,6 +181,7 @@ func TestDismissedProgramKeepsItsSends(t *testing.T) {
 
 // The stop gives up while the daemon waits to send a message of the reader.
 func TestReaderWhoseSendsAreLostStillGetsItsBacklog(t *testing.T) {
+	testenv.NotShort(t)
 	withPeer(t, func(t *testing.T, r *stopRig) {
 		const messages = 700
 		h := r.dial(evs.HandleOptions{})
@@ -229,6 +231,7 @@ func TestStopTakesTheSendsOfAReaderThatStaysFarBehind(t *testing.T) {
 
 // A slow reader of the peer makes the daemon's senders wait, for longer than a stop would wait in a standstill.
 func TestStopWaitsWhileMessagesMove(t *testing.T) {
+	testenv.NotShort(t)
 	withPeerFrom(t, startOlder, func(t *testing.T, r *stopRig) {
 		h, leave := r.dial(evs.HandleOptions{}), r.operate()
 		slow, err := r.other.Handle(evs.HandleOptions{QueueBytes: 10_000}) // Nothing would move while it reads a long queue.

@@ -1,9 +1,14 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+
+	"stampede/internal/testkit/testenv"
+)
 
 // TestWorldsWithDifferingVoters runs more of these worlds than the ordinary search draws.
 func TestWorldsWithDifferingVoters(t *testing.T) {
+	testenv.NotShort(t)
 	for i := range uint64(seedCount(10)) {
 		search(t, Search{First: (*firstSeed+i)*50 + 36, Seeds: 1})
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"stampede/internal/protocol/links"
+	"stampede/internal/testkit/testenv"
 	"stampede/internal/verify/trace"
 )
 
@@ -32,6 +33,7 @@ func traced(r *Runner, s *Script) ([]byte, Result) {
 }
 
 func TestAScriptDoesTheSameAlways(t *testing.T) {
+	testenv.NotShort(t)
 	var used Runner
 	for seed := uint64(1); seed <= 10; seed++ {
 		text := Generate(seed, Shape{})

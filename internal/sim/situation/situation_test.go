@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"stampede/internal/sim"
+	"stampede/internal/testkit/testenv"
 )
 
 func TestNameBecomesAScript(t *testing.T) {
@@ -75,6 +76,7 @@ func TestOnlyASecondFaultMakesASituationExtraordinary(t *testing.T) {
 }
 
 func TestDrawsAreValidAndCoverEachDimension(t *testing.T) {
+	testenv.NotShort(t)
 	const draws = 4000
 	rng := rand.New(rand.NewPCG(1, 0))
 	seen, ordinary := map[string]bool{}, 0

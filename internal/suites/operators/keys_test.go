@@ -52,6 +52,7 @@ func TestChangeAndRollbackKeepTheConfiguration(t *testing.T) {
 }
 
 func TestCancelledChangeEndsWell(t *testing.T) {
+	testenv.NotShort(t)
 	for name, c := range map[string]struct {
 		hosts int
 		run   func(*site)

@@ -52,7 +52,8 @@ func Build(t testing.TB, name string, arg ...string) {
 	testenv.Must(t, result.(func() error)())
 }
 
-// Program returns the path of the program stampede. As in the packages, it needs no C library.
+// Program returns the path of the program stampede. It is built as go test builds, so that it only needs linking.
+// CI gives one that needs no C library, as in the packages.
 func Program(t testing.TB) string {
 	t.Helper()
 	testenv.Real(t)
@@ -60,7 +61,7 @@ func Program(t testing.TB) string {
 		return given
 	}
 	path := Scratch("stampede")
-	Build(t, "env", "CGO_ENABLED=0", "go", "build", "-C", source(t, "cmd/stampede"), "-ldflags=-s", "-o", path)
+	Build(t, "go", "build", "-C", source(t, "cmd/stampede"), "-ldflags=-s", "-o", path)
 	return path
 }
 

@@ -2,7 +2,9 @@ package testenv
 
 import (
 	"errors"
+	"flag"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
@@ -43,6 +45,35 @@ func TestSkipFailsWhereAllIsRequired(t *testing.T) {
 		}
 	}
 }
+
+// The test runs itself with each kind of request, because the flags belong to the process.
+func TestSlowTestsRunOnlyOnRequest(t *testing.T) {
+	const child = "TESTENV_CHILD"
+	if os.Getenv(child) != "" {
+		NotShort(t)
+		return
+	}
+	for _, c := range []struct{ variable, flags, want string }{
+		{"", "", "SKIP"},
+		{"", "-test.count=1", "SKIP"},
+		{"", "-test.run=.", "PASS"},
+		{"", "-test.run=. -test.short", "SKIP"},
+		{"", "-own", "PASS"},
+		{LongTests, "", "PASS"},
+		{RequireAll, "-test.short", "PASS"},
+	} {
+		cmd := exec.Command(os.Args[0], strings.Fields("-test.v -test.skip=^Test([^S]|Skip) "+c.flags)...)
+		cmd.Env = []string{child + "=1"}
+		if c.variable != "" {
+			cmd.Env = append(cmd.Env, c.variable+"=1")
+		}
+		if out := Output(t, cmd); !strings.Contains(out, "--- "+c.want+": "+t.Name()) {
+			t.Errorf("with %q and %q, want %s:\n%s", c.variable, c.flags, c.want, out)
+		}
+	}
+}
+
+var _ = flag.Bool("own", false, "for TestSlowTestsRunOnlyOnRequest")
 
 func TestNeedCommand(t *testing.T) {
 	t.Setenv(RequireAll, "")
