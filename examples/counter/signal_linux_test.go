@@ -15,9 +15,9 @@ func TestMain(m *testing.M) { rig.ExampleMain(m, main) }
 // bootstrap starts three replicas, and returns the first one when it serves clients and has written to its log.
 func bootstrap(t *testing.T) *rig.Process {
 	start := rig.PrepareExample(t)
-	first := start("1")
-	start("2")
-	start("3")
+	first := start("1", "bootstrap")
+	start("2", "bootstrap")
+	start("3", "bootstrap")
 	rig.Await(t, "the bootstrap", func() error {
 		if _, err := os.Stat("counters-1/snapshot-1"); err != nil {
 			return err
