@@ -204,7 +204,7 @@ func (h *Host) Work() {
 	f()
 }
 
-// Take does what the Core wants.
+// Take carries out the core's pending sends, writes and reads.
 func (h *Host) Take() {
 	o, c := &h.out, h.Core
 	if h.Ended != nil {

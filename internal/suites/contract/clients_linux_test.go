@@ -17,8 +17,8 @@ import (
 
 // A client is a way to send and to receive.
 type client struct {
-	build    builder // of its [program]
-	probe    builder // of its [probe]
+	build    builder // builds the [program] that sends with this client
+	probe    builder // builds the [probe] that makes single calls with this client
 	endings  []ending
 	inFlight int  // how many sends the program has begun at most, and not recorded
 	confirms bool // whether each send waits for the daemon's answer
