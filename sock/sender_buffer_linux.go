@@ -10,6 +10,8 @@ import (
 // 5 ms, during 100 ms. Each such packet may be a whole train. A send buffer that keeps a fast link busy holds much more than
 // 5 ms of a slow one, so a sender without flow control fits the buffer to the link. Linux ends a wait for space when half
 // of the buffer is free. So the length of a wait is about the time that the next packet will spend in the queue.
+//
+// Shorter trains instead would only bring the loss down to that of net.UDPConn.
 
 const (
 	targetWait = 3 * time.Millisecond // safely below the target of fq_codel

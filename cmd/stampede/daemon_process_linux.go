@@ -22,6 +22,10 @@ func takeCorosyncName() error {
 }
 
 // protectProcess keeps the other programs of a busy host from stalling the daemon. nice is 0 to keep the priority.
+//
+// On a host that is short of memory, page faults can stop the daemon until the others exclude it, so its memory is locked.
+// It gets no real-time priority: such a thread would take its core from everything else while it spins, and Go's runtime
+// has a thread for each core.
 func protectProcess(nice int, logger *slog.Logger) {
 	if err := setNice(nice); err != nil {
 		logger.Warn("cannot set the priority, so this host may be excluded when it is busy: run the daemon with CAP_SYS_NICE", "error", err)

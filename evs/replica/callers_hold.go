@@ -10,6 +10,10 @@ package replica
 //
 // A hold does not last until the callers call again, because they may never do so. Nor does it wait for the function of
 // a read to return, because that may block.
+//
+// Without the hold, a thousand readers would take about a dozen Asks. The price is that their round trip begins only when
+// the last has woken. So many readers in a closed loop lose throughput if that round trip takes about as long as waking
+// them all.
 
 // minHeldReads is the smallest number of answered reads that hold the lanes. Fewer would save little, and set a timer.
 const minHeldReads = 9

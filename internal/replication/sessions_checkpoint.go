@@ -13,6 +13,9 @@ import (
 // An index would not be enough: results, the alarm and the output also come from applying entries. The encoding is
 //
 //	magic | the fields, Progress.Switched | a snapshot without the machine's state | CRC-32C of all before it 4
+//
+// With a checkpoint in each transaction, a restart can use any state of the database since the last snapshot, so a commit
+// need not sync. A separate file would need a durable commit, and two more syncs for each transaction.
 type Checkpoint struct {
 	Token    uint64 // random number that the replica's directory has while the database may be used; 0 = invalid
 	Lineage  uint64

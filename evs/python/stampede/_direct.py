@@ -1,6 +1,8 @@
 """The driver of a blocking Connection. Each caller does its own I/O, and nothing happens between calls.
 
 That suffices because a send leaves nothing behind, the daemon queues the events, and the protocol has no timers.
+A thread would take signals that the program has blocked, live on in a forked child under gevent, and cost a hand-over for
+each answer. Clients of services do have one, or a command whose replica fails would wait for the program's next call.
 
 Callers wait in three queues: for room, for answers, and for events. The first of each queue polls a socket, and the
 others sleep until they are first or have their answer. A caller holds the lock except while it polls or sleeps.

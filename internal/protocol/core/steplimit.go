@@ -12,6 +12,9 @@ package core
 //
 // A step is long if it takes at least minPerStep datagrams. There is no limit before the first long step, nor outside Begin
 // and End. So a driver that cannot tell when its next pass will come simply does not call them.
+//
+// The limit is a time, because GSO makes a datagram several times cheaper, and a fixed count would slow the hosts that have
+// it. Bursts that fit the send queue leave whole, and so does all that Poll sends.
 type StepLimit struct {
 	perStep int64 // most datagrams that a step may take of a flood; 0 = no limit
 	taken   int64 // datagrams that were taken since Begin

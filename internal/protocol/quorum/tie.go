@@ -8,6 +8,11 @@ import "slices"
 //   - A half wins only if all its members with votes name the same tie breaker.
 //   - Each half has a member with votes in common with the last majority that has chosen one.
 //   - That member names the majority's choice, or none: if it has restarted since, or has left before it could count.
+//
+// If the tie breaker were always host 1, four hosts would lose their quorum when host 1 is stopped and another then fails.
+//
+// An odd number of votes has no tie. For 2 of 5 to win safely, a majority of 3 would have to give up, which older daemons
+// would not do.
 
 // TieRule says which host a majority chooses as the tie breaker. At most one field is set.
 type TieRule struct {

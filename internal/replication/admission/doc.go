@@ -7,6 +7,10 @@
 //   - a [Queue] holds the calls that wait, in a replica, a Client or a Reader, and chooses the next one.
 //
 // Neither refuses a call. Both are pure, and not safe for concurrent use. Times are in ns of any monotonic clock.
+//
+// Refusing calls that look late would fail healthy ones on slow disks. Always taking the newest call first would fail the
+// oldest after each pause. So calls keep their order until an answer comes too late. The price is a gap in the answers when
+// an overload begins. Where a healthy service and an overloaded one need different rules, the healthy one wins.
 package admission
 
 const ms = 1_000_000

@@ -10,6 +10,9 @@ import (
 
 // overriddenName is an empty file that says that an override has chosen the only voter, and no operator has set the voters
 // since. The log cannot say so, because a snapshot has the voters, but not how they came about.
+//
+// A mark in the log would be a new format, which prevents a downgrade. The file bears only on the status and on the command
+// stampede replica, never on what is committed.
 const overriddenName = "overridden"
 
 func (j *Journal) markOverridden() error {
