@@ -55,7 +55,6 @@ func TestBenchRefusesImpossibleLists(t *testing.T) {
 		"--zero-copy=off,on":           "nothing would be compared: messages below",
 		"--via poll --wait block,spin": "nothing would be compared",
 		"--lab=off,on":                 "lab with a list",
-		"--fabric --hosts 2,3":         "takes one value",
 		"--suite loss --loss 1,2":      "it sets that itself",
 		"--compare a":                  "takes two saved results",
 		"--compare a b --size 64":      "nothing is measured",

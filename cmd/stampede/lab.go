@@ -19,7 +19,6 @@ type labFlags struct {
 	options    chaos.Options
 	faults     []chaos.Kind
 	guarantees []conf.Guarantee
-	figure     string
 }
 
 func labVerb() *cobra.Command {
@@ -76,8 +75,6 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	flags.DurationVar(&o.Detect, "detect", 0, "silence after which a processor is suspected (default 300ms)")
 	flags.BoolVar(&o.CrashNotice, "crash-notice", false, "a processor that is killed tells the others at once")
 	flags.DurationVar(&o.Settle, "settle", 20*time.Second, "how long the cluster may take to come together")
-	flags.StringVar(&f.figure, "figure", "", "measure what a change of the configuration costs, instead of faults: "+chaos.FigureWords())
-	flags.IntVar(&o.Times, "times", 0, "how often a figure measures each case (default depends on the figure)")
 	flags.StringVar(&o.Dir, "dir", "", "empty directory for traces and logs, which are kept (default a temporary one)")
 	flags.BoolVar(&o.Keep, "keep", false, "keep the temporary directory even if all went well")
 }
@@ -106,9 +103,6 @@ func (f *labFlags) run(c *cobra.Command, nodeArgs []string) error {
 	if err := o.Validate(); err != nil {
 		return badUsage(fmt.Errorf("lab: --%w", err))
 	}
-	if flags.Changed("figure") {
-		return f.measure(c)
-	}
 	out := c.OutOrStdout()
 	fmt.Fprintf(out, "seed %d, %d hosts, %s, %g messages/s of %d bytes each, for %v\n", o.Seed, o.Hosts, o.Transport, o.Rate, o.Size, o.Duration)
 	r, err := chaos.Run(c.Context(), *o)
@@ -120,26 +114,4 @@ func (f *labFlags) run(c *cobra.Command, nodeArgs []string) error {
 		err = errors.Join(err, printReport(out, r.Report, false))
 	}
 	return err
-}
-
-// measure runs a figure. It has its own number of hosts and rate unless they are given.
-func (f *labFlags) measure(c *cobra.Command) error {
-	flags, o := c.Flags(), f.options
-	figure, err := chaos.ParseFigure(f.figure)
-	if err != nil {
-		return badUsage(fmt.Errorf("lab: --figure %w", err))
-	}
-	for _, foreign := range []string{"duration", "faults", "rest", "overlap"} {
-		if flags.Changed(foreign) {
-			return badUsage(fmt.Errorf("lab: --%s with --figure: a figure has its own faults", foreign))
-		}
-	}
-	if !flags.Changed("hosts") {
-		o.Hosts = 0
-	}
-	if !flags.Changed("rate") {
-		o.Rate = 0
-	}
-	fmt.Fprintf(c.OutOrStdout(), "seed %d, %s, %d bytes a message\n", o.Seed, o.Transport, o.Size)
-	return chaos.Measure(c.Context(), figure, figure.Runs(o), c.OutOrStdout())
 }

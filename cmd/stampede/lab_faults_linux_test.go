@@ -110,32 +110,6 @@ func TestClusterSurvivesOverIPv6(t *testing.T) {
 	wantCleanDrill(t, o, dir)
 }
 
-func TestFigures(t *testing.T) {
-	testenv.Long(t)
-	t.Parallel()
-	for figure, columns := range map[string]string{
-		"failover":  "detect killed times",
-		"coldstart": "processors times",
-		"change":    "change others",
-		"keys":      "step processors",
-	} {
-		t.Run(figure, func(t *testing.T) {
-			t.Parallel()
-			arg := []string{"--figure", figure, "--hosts", "3", "--rate", "500", "--times", "1", "--settle", "3m"}
-			if figure == "keys" { // it fails if a busy processor is taken for dead
-				arg = append(arg, "--detect", "10s")
-			}
-			o, dir := runLab(t, arg...)
-			if o.status != 0 || !strings.Contains(strings.Join(strings.Fields(o.stdout), " "), columns) {
-				t.Errorf("status %d\n%s%s", o.status, o.stdout, o.stderr)
-			}
-			if left, _ := filepath.Glob(filepath.Join(dir, "*")); len(left) > 0 && o.status == 0 {
-				t.Errorf("left %s", left)
-			}
-		})
-	}
-}
-
 // The same with daemons, whose programs find out by themselves that they are
 // gone.
 func TestDaemonsSurvive(t *testing.T) {

@@ -22,14 +22,10 @@ func TestLabRefusesWhatMakesNoSense(t *testing.T) {
 		"--guarantee most":                   "most",
 		"--client ls":                        "--client ls needs --daemon",
 		"--daemon --client /no/such/program": "client",
-		"--figure speed":                     "speed",
-		"--figure failover --faults kill":    "faults",
-		"--figure failover --times -1":       "times",
-		"--figure coldstart --hosts 1":       "hosts",
 		"word":                               "word",
 		"word -- --start 1":                  "word",
 	})
-	for _, flags := range []string{"--dir /proc/self/fd --hosts 2", "--dir /proc/no/such/place --hosts 2", "--figure change --dir /proc/self/fd"} {
+	for _, flags := range []string{"--dir /proc/self/fd --hosts 2", "--dir /proc/no/such/place --hosts 2"} {
 		if o := run(t, append([]string{"lab"}, strings.Fields(flags)...)...); o.status != failed || !strings.Contains(o.stderr, "dir") {
 			t.Errorf("%s: %+v", flags, o)
 		}

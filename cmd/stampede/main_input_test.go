@@ -42,8 +42,8 @@ func TestEndlessInput(t *testing.T) {
 	for _, arg := range [][]string{
 		{"sim", "/dev/zero"},
 		{"sim", "--throughput", "--costs", "/dev/zero"},
-		{"bench", "--fabric", "--on", "a,b", "--launch", "false {host}", "--limits", "/dev/zero"},
-		{"bench", "--fabric", "--on", "a,b", "--launch", "false {host}", "--against", "/dev/zero"},
+		{"network", "--on", "a,b", "--launch", "false {host}", "--limits", "/dev/zero"},
+		{"network", "--on", "a,b", "--launch", "false {host}", "--against", "/dev/zero"},
 		{"bench", "--on", "/dev/zero"},
 		{"config", "check", "--config", "/dev/zero"},
 	} {

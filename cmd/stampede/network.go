@@ -3,15 +3,26 @@ package main
 import (
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"stampede/bench"
+	"stampede/internal/diagnose/network"
+	"stampede/internal/remote/fleet"
+	"stampede/internal/text/printable"
 )
 
+// networkFlags are the flags of the verb network.
+type networkFlags struct {
+	test     network.Test
+	options  network.Options
+	machines fleet.List
+	lab      bool
+}
+
 func networkVerb() *cobra.Command {
-	f := &benchFlags{request: bench.Request{Base: bench.Default()}}
+	f := &networkFlags{}
 	c := &cobra.Command{
 		Use:   "network",
 		Short: "Test a network, and say which host has a bad port",
@@ -37,92 +48,84 @@ could not be tested.`,
 			if len(arg) > 0 && !c.Flags().Changed("on") && !c.Flags().Changed("lab") {
 				return fmt.Errorf("unexpected argument %q: the hosts follow --on", arg[0])
 			}
-			return benchArguments(c, arg)
+			if len(arg) > 0 && c.Flags().Changed("long") {
+				return fmt.Errorf("unexpected argument %q: a duration follows --long with =, as in --long=20m", arg[0])
+			}
+			return arguments(0, 0)(c, arg)
 		},
-		RunE: func(c *cobra.Command, _ []string) error {
-			endInOrder(c)
-			return f.testNetwork(c)
-		},
+		RunE: f.run,
 	}
-	f.defineNetwork(c.Flags())
+	f.define(c.Flags())
 	markOutputs(c, "bad-hosts", "json", "csv", "report")
 	return c
 }
 
-// defineNetwork defines the flags of the verb network. Most are those of bench, with other help texts.
-func (f *benchFlags) defineNetwork(flags *pflag.FlagSet) {
-	var all pflag.FlagSet
-	f.define(&all)
-	f.fabric.MoreFlags(&all)
+func (f *networkFlags) define(flags *pflag.FlagSet) {
+	o := &f.options
 	flags.SortFlags = false
-	for _, e := range []entry{
-		{"on", "the hosts: node[1-16], a,b,c or a file with a name in each line"},
-		{"launch", "how to reach a host: ssh, srun, or a command such as 'ssh -l admin {host}'"},
-		{"program", "path of this program on the hosts (default it is copied there)"},
-		{"network", "the network to test, such as 10.1.0.0/16 (default the one that the hosts share)"},
-		{"ip", "version of IP, 4 or 6"},
-		{"port", ""},
-		{"lab", "try the test on this machine, between network namespaces (needs root)"},
-		{"hosts", "how many hosts the lab has; with --on: test only the first so many"},
-		{"speed", ""}, {"flows", ""}, {"streams", ""}, {"no-multicast", ""}, {"for", ""},
-		{"long", "test multicast again after a pause of this length, because some switches forget who listens"},
-		{"limits", "a file with the limits beyond which something is a fault, see docs/network.md"},
-		{"against", "name hosts that are much slower than in the --json of an earlier test"},
-		{"bad-hosts", ""},
-		{"json", "write all measurements to this file; - means standard output, and moves the table to standard error"},
-		{"csv", "write a line for each host to this file"},
-		{"report", "write a page with maps of all pairs to this file (HTML)"},
-	} {
-		flag := all.Lookup(e.name)
-		if e.about != "" {
-			flag.Usage = e.about
-		}
-		flags.AddFlag(flag)
-	}
+	flags.StringVar(&f.machines.On, "on", "", "the hosts: node[1-16], a,b,c or a file with a name in each line")
+	flags.StringVar(&f.machines.Launch, "launch", "auto", "how to reach a host: ssh, srun, or a command such as 'ssh -l admin {host}'")
+	flags.StringVar(&f.machines.Program, "program", "", "path of this program on the hosts (default it is copied there)")
+	flags.StringVar(&f.machines.Network, "network", "", "the network to test, such as 10.1.0.0/16 (default the one that the hosts share)")
+	flags.IntVar(&o.IP, "ip", 4, "version of IP, 4 or 6")
+	flags.BoolVar(&f.lab, "lab", false, "try the test on this machine, between network namespaces (needs root)")
+	flags.IntVar(&o.Hosts, "hosts", 3, "how many hosts the lab has; with --on: test only the first so many")
+	f.test.Flags(flags)
+	flags.StringVar(&o.JSON, "json", "", "write all measurements to this file; - means standard output, and moves the table to standard error")
+	flags.StringVar(&o.CSV, "csv", "", "write a line for each host to this file")
+	flags.StringVar(&o.Report, "report", "", "write a page with maps of all pairs to this file (HTML)")
 }
 
-// testNetwork is the verb network, and bench --fabric.
-func (f *benchFlags) testNetwork(c *cobra.Command) error {
-	if err := f.readNetwork(c); err != nil {
-		return badUsage(fmt.Errorf("%s: %w", c.Name(), err))
+func (f *networkFlags) run(c *cobra.Command, _ []string) error {
+	endInOrder(c)
+	if err := f.read(c); err != nil {
+		return badUsage(fmt.Errorf("network: %w", err))
 	}
-	r, err := bench.RunFabric(c.Context(), f.options(c, &bench.Plan{Base: f.request.Base}, benchWorker, "fabric"), &f.fabric)
+	o := f.options
+	o.Worker = workerCommand("fabric")
+	o.Agent = []string{benchAgent}
+	o.Version = version()
+	o.Progress = printable.NewProgress(printable.Raw(c.ErrOrStderr()), printable.IsTerminal(os.Stderr))
+	o.Table = c.OutOrStdout()
+	if o.JSON == "-" {
+		o.Table = c.ErrOrStderr()
+	}
+	r, err := f.test.Run(c.Context(), o)
 	if r == nil || len(r.Findings) == 0 {
 		return err
 	}
-	if err = errors.Join(err, fmt.Errorf("faults found: %d", len(r.Findings))); f.fabric.Fabric {
-		return err
-	}
-	return exitError{err, networkFault}
+	return exitError{errors.Join(err, fmt.Errorf("faults found: %d", len(r.Findings))), networkFault}
 }
 
-// readNetwork validates the flags of a test of the network, and reads its files.
-func (f *benchFlags) readNetwork(c *cobra.Command) error {
-	if err := f.readMachines(c.Context(), c.Flags()); err != nil {
-		return fmt.Errorf("--%w", err) // errors begin with the name of a flag
+// read validates the flags, and reads the files that they name.
+func (f *networkFlags) read(c *cobra.Command) (err error) {
+	o := &f.options
+	listed := 0 // number of machines that --on names
+	if c.Flags().Changed("on") {
+		o.Machines = &f.machines
+		listed, err = f.machines.Read(c.Context())
+	} else {
+		err = needs(c.Flags(), "on", "launch", "program", "network")
 	}
-	s := &f.request.Base
-	limited := *s // Stampede's own limit does not concern the network
-	limited.Hosts = min(s.Hosts, bench.MaxHosts)
-	limited.Senders = limited.Hosts
-	switch {
-	case !s.Lab && s.Machines == 0 && f.fabric.Fabric:
-		return errors.New("--fabric needs --on, or --lab to try it on this machine")
-	case !s.Lab && s.Machines == 0:
-		return errors.New("name the hosts, as in --on 'node[1-64]', or try it on this machine with --lab")
-	case s.Machines > 0 && s.Hosts > s.Machines:
-		return fmt.Errorf("--hosts %d with %d machines: name one machine for each host", s.Hosts, s.Machines)
-	case s.Machines == 1:
-		return fmt.Errorf("--on: %.80q is one host, and no file that lists more: a network has at least two", f.machines.On)
-	case s.Hosts < 2:
-		return errors.New("one host: a network has at least two")
+	if listed > 0 && !c.Flags().Changed("hosts") {
+		o.Hosts = listed
 	}
-	err := limited.Validate()
 	if err == nil {
-		err = f.fabric.ReadContext(c.Context())
+		err = f.test.Read(c.Context())
 	}
-	if err != nil {
-		return fmt.Errorf("--%w", err)
+	switch {
+	case err != nil:
+		return fmt.Errorf("--%w", err) // These errors begin with the name of a flag.
+	case f.lab == (listed > 0):
+		return errors.New("either name the hosts, as in --on 'node[1-64]', or try it on this machine with --lab")
+	case listed > 0 && o.Hosts > listed:
+		return fmt.Errorf("--hosts %d with %d machines: name one machine for each host", o.Hosts, listed)
+	case listed == 1:
+		return fmt.Errorf("--on: %.80q is one host, and no file that lists more: a network has at least two", f.machines.On)
+	case o.Hosts < 2:
+		return fmt.Errorf("--hosts %d: a network has at least two", o.Hosts)
+	case o.IP != 4 && o.IP != 6:
+		return fmt.Errorf("--ip %d is neither 4 nor 6", o.IP)
 	}
 	return nil
 }

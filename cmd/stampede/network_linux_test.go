@@ -24,8 +24,7 @@ func networkLab(t *testing.T) (l *lab.Lab, names, arg []string) {
 	return l, names, []string{"--launch", "ip netns exec {host}", "--json", "-", "--on"}
 }
 
-// A host that cannot be reached is the first finding, but no bad host, and the others are tested. Both verbs say so,
-// each with its exit status.
+// A host that cannot be reached is the first finding, but no bad host, and the others are tested.
 func TestNetworkWithDeadHost(t *testing.T) {
 	testenv.NotShort(t)
 	t.Parallel()
@@ -33,15 +32,13 @@ func TestNetworkWithDeadHost(t *testing.T) {
 	arg = append(arg, "no-such-namespace,"+names[0]+","+names[1])
 	dir := t.TempDir()
 	page, bad := filepath.Join(dir, "report.html"), filepath.Join(dir, "bad.txt")
-	for status, verb := range map[int][]string{failed: {"bench", "--fabric", "--report", page}, networkFault: {"network", "--bad-hosts", bad}} {
-		o := run(t, append(verb, arg...)...)
-		var r fabric.Result
-		if err := json.Unmarshal([]byte(o.stdout), &r); err != nil || o.status != status || len(r.Hosts) != 2 || len(r.Findings) != 1 {
-			t.Fatalf("%s: %v, status %d: %s", verb[0], err, o.status, o.stderr)
-		}
-		if r.Time.IsZero() || r.Version == "" || !strings.HasPrefix(r.Command, "stampede "+verb[0]) || r.Hosts[0].Speed == 0 {
-			t.Errorf("%v, %q, %q, %+v", r.Time, r.Version, r.Command, r.Hosts[0])
-		}
+	o := run(t, append([]string{"network", "--report", page, "--bad-hosts", bad}, arg...)...)
+	var r fabric.Result
+	if err := json.Unmarshal([]byte(o.stdout), &r); err != nil || o.status != networkFault || len(r.Hosts) != 2 || len(r.Findings) != 1 {
+		t.Fatalf("%v, status %d: %s", err, o.status, o.stderr)
+	}
+	if r.Time.IsZero() || r.Version == "" || !strings.HasPrefix(r.Command, "stampede network") || r.Hosts[0].Speed == 0 {
+		t.Errorf("%v, %q, %q, %+v", r.Time, r.Version, r.Command, r.Hosts[0])
 	}
 	if text, err := os.ReadFile(page); err != nil || !strings.Contains(string(text), "Multicast lost") {
 		t.Errorf("the page: %v, %.200s", err, text)
@@ -122,23 +119,22 @@ func TestNetworkRefuses(t *testing.T) {
 	})
 }
 
-func TestBenchFabricRefuses(t *testing.T) {
+func TestNetworkRefusesHostsAndFiles(t *testing.T) {
 	t.Parallel()
 	limits := testenv.TempFile(t, "limits.toml", "los = 1\n")
 	null := testenv.TempFile(t, "null.json", "null\n")
-	wantRefused(t, "bench", wrongUsage, map[string]string{
-		"--fabric":                           "--fabric needs --on, or --lab",
-		"--fabric --lab --size 64":           "--size with --fabric",
-		"--fabric --lab --hosts 1":           "at least two",
-		"--fabric --on a,a":                  "--on: a is listed twice",
-		"--fabric --on a --launch x":         "no {host}",
-		"--launch ssh":                       "--launch without --on",
-		"--on a,b --lab":                     "--on with lab",
-		"--fabric --lab --limits " + limits:  "unknown: los",
-		"--fabric --lab --against " + limits: "is not the --json of",
-		"--fabric --lab --against " + null:   "is not the --json of",
-		"--long --lab":                       "--long without --fabric",
-		"--fabric --lab --long 20m":          "--long=20m",
-		"--fabric --lab --long=-5s":          "--long -5s",
+	wantRefused(t, "network", wrongUsage, map[string]string{
+		"--lab --hosts 1":           "at least two",
+		"--on a,a":                  "--on: a is listed twice",
+		"--on a --launch x":         "no {host}",
+		"--launch ssh":              "--launch without --on",
+		"--on a,b --lab":            "either",
+		"--on a,b --hosts 3":        "--hosts 3 with 2 machines",
+		"--lab --ip 5":              "--ip 5",
+		"--lab --limits " + limits:  "unknown: los",
+		"--lab --against " + limits: "is not the --json of",
+		"--lab --against " + null:   "is not the --json of",
+		"--lab --long 20m":          "--long=20m",
+		"--lab --long=-5s":          "--long -5s",
 	})
 }

@@ -32,7 +32,6 @@ type simFlags struct {
 	verbose    bool
 	watch      bool
 	print      bool
-	figures    bool
 	rewrite    bool
 	shrinkRuns int
 	dir        string
@@ -88,7 +87,6 @@ The exit status is 1 if a world failed.`,
 	flags.BoolVar(&f.print, "print", false, "print the scripts of the random worlds and do not run them")
 	flags.BoolVarP(&f.verbose, "verbose", "v", false, "print what happens in the worlds of the files, or in the one of --seeds 1")
 	flags.BoolVar(&f.watch, "watch", false, "the same, with every datagram")
-	flags.BoolVar(&f.figures, "figures", false, "print how long configuration changes take with 3 to 100 processors")
 	f.throughput.define(flags)
 	return c
 }
@@ -125,8 +123,6 @@ func (f *simFlags) run(c *cobra.Command, files []string) error {
 	case f.throughput.on:
 		f.throughput.base.Links = f.search.Shape.Links
 		return f.throughput.run(c, f.hosts, f.search.First)
-	case f.figures:
-		return interruptibly(c.Context(), func() error { return sim.Figures(out) })
 	case len(files) > 0:
 		return f.runFiles(c.Context(), out, files)
 	}

@@ -34,7 +34,7 @@ type throughputFlags struct {
 var (
 	throughputOnly = []string{"senders", "size", "link", "port-buffer", "shared-cores", "no-trains", "mtu", "costs", "calibrate", "json",
 		"rate", "crash", "acquainted", "slowdown", "jitter", "timed"}
-	worldsOnly = []string{"seeds", "long", "loaded", "calm", "lies", "attacks", "replicas", "link-faults", "workers", "all", "shrink", "dir", "rewrite", "print", "verbose", "watch", "figures"}
+	worldsOnly = []string{"seeds", "long", "loaded", "calm", "lies", "attacks", "replicas", "link-faults", "workers", "all", "shrink", "dir", "rewrite", "print", "verbose", "watch"}
 )
 
 func (f *throughputFlags) define(flags *pflag.FlagSet) {

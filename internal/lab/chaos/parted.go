@@ -90,19 +90,3 @@ func (f *Fault) separates(a, b int, tolerated time.Duration) bool {
 	}
 	return hasOne(f.Hosts)
 }
-
-// changesDuring returns the largest number of configurations that a host has entered in a window.
-func changesDuring(all []history, w window) (most int) {
-	for i := range all {
-		if l := all[i].lifeDuring(w); l != nil {
-			n := 0
-			for _, c := range l.changes {
-				if !c.transitional && w.from <= c.at && c.at <= w.to {
-					n++
-				}
-			}
-			most = max(most, n)
-		}
-	}
-	return most
-}

@@ -51,7 +51,4 @@ func TestHealthyHostsThatArePartedAreFound(t *testing.T) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
-	if n := changesDuring(hosts(0), window{2 * second, 8 * second}); n != 1 {
-		t.Errorf("%d changes, want 1", n)
-	}
 }
