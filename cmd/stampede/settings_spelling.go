@@ -50,6 +50,11 @@ func (s spelled) Set(text string) error {
 	return nil
 }
 
+func isSetting(f *pflag.Flag) bool {
+	_, is := f.Value.(*setting)
+	return is
+}
+
 // spellFlags makes the flags for numbers and durations spelled. A duration without a unit is in seconds if the default is a second or more, or
 // if the flag is a timeout.
 func spellFlags(c *cobra.Command) {
