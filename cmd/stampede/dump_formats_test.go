@@ -20,7 +20,7 @@ func TestDumpTellsUnknownFormatsFromWrongFiles(t *testing.T) {
 		notice  string
 	}{
 		{string(damaged), 1, "a damaged capture"},
-		{"\x89PNG\r\n\x1a\n", 1, "a picture"},
+		{"\x89PNG\r\n\x1a\n", 1, "is no capture"},
 		{"\x01\x02\x03", 0, "the format is unknown"},
 	} {
 		o := run(t, "dump", testenv.TempFile(t, "input", []byte(c.content)))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/klauspost/compress/zstd"
@@ -96,23 +97,17 @@ var otherFormats = []struct {
 	{0, "Rar!\x1a\x07", "a rar archive", "extract the capture first"},
 	{257, "ustar", "a tar archive", "extract the capture first"},
 	{0, "\x7fELF", "the binary data of a program", "name the input that the fuzzer has saved"},
-	{0, "\x89PNG", "a picture", nameCapture},
-	{0, "\xff\xd8\xff", "a picture", nameCapture},
-	{0, "GIF8", "a picture", nameCapture},
-	{0, "RIFF", "a picture, a sound or a video", nameCapture},
-	{4, "ftyp", "a picture, a sound or a video", nameCapture},
-	{0, "%PDF-", "a PDF document", nameCapture},
-	{0, "SQLite format 3\x00", "a database", nameCapture},
-	{0, "!<arch>\n", "a library or a package", nameCapture},
 	{0, "snoop\x00\x00\x00", "a capture of snoop", convertCapture},
 	{0, "GMBU", "a capture of Network Monitor", convertCapture},
 	{0, "\x34\xcd\xb2\xa1", "a capture in the modified pcap format", convertCapture},
 	{0, "\xa1\xb2\xcd\x34", "a capture in the modified pcap format", convertCapture},
 }
 
-const nameCapture = "name a capture, or the input that a fuzzer has saved"
+// unrelatedMagics begin pictures, documents and other files that are no captures. A short one would otherwise be taken
+// for a bare datagram.
+var unrelatedMagics = []string{"\x89PNG", "\xff\xd8\xff", "GIF8", "RIFF", "%PDF-", "SQLite format 3\x00", "!<arch>\n"}
 
-// refuseOtherFormat returns an error that names the format if r begins like one of otherFormats. It
+// refuseOtherFormat returns an error that names the cure if r begins like a file that this package does not read. It
 // looks only at what is buffered, so that it does not wait for a pipe.
 func refuseOtherFormat(r *bufio.Reader) error {
 	start, _ := r.Peek(r.Buffered())
@@ -120,6 +115,9 @@ func refuseOtherFormat(r *bufio.Reader) error {
 		if len(start) > f.offset && bytes.HasPrefix(start[f.offset:], []byte(f.magic)) {
 			return fmt.Errorf("this file is %s: %s", f.name, f.cure)
 		}
+	}
+	if slices.ContainsFunc(unrelatedMagics, func(magic string) bool { return bytes.HasPrefix(start, []byte(magic)) }) {
+		return errors.New("this file is no capture: name one, or the input that a fuzzer has saved")
 	}
 	return nil
 }
