@@ -20,6 +20,7 @@ import (
 	"stampede/internal/daemon/conf"
 	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/reach"
+	"stampede/internal/diagnose/reach/verdict"
 	"stampede/internal/kernel/netif"
 	"stampede/internal/protocol/core"
 	"stampede/internal/text/printable"
@@ -332,17 +333,18 @@ func (f *checkFlags) tryReach(ctx context.Context, r *checked, c evs.Config, dae
 		return err
 	}
 	defer s.Close()
-	// Version 0.1.0 tests shifted ports, where no daemon listens. It leaves the default cluster unnamed.
-	old := f.shift != 0
-	if old && c.Cluster == core.DefaultCluster {
-		c.Cluster = ""
+	test := reach.Config{Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: f.name, Peers: c.Peers, For: f.length, Expect: f.others}
+	switch {
+	case f.shift == 0: // Running processors take part, and they ignore the old form of the datagrams.
+	case c.Cluster == core.DefaultCluster:
+		test.OldCluster = reach.ClusterNumber("") // The old form leaves the default cluster unnamed.
+	default:
+		test.OldCluster = test.Cluster
 	}
-	results, err := reach.Run(ctx, reach.Config{
-		Network: s, Cluster: reach.ClusterNumber(c.Cluster), Name: f.name, Peers: c.Peers, For: f.length, Expect: f.others,
-		Old: old,
-	})
+	results, err := reach.Run(ctx, test)
 	for _, result := range results {
-		r.Findings, r.Reach = append(r.Findings, result.Judge(f.others)...), results[0]
+		r.Findings = append(r.Findings, verdict.Judge(result, f.others)...)
+		r.Reach = results[0]
 	}
 	if len(c.Links) > 0 {
 		r.ReachLinks = results
@@ -397,7 +399,7 @@ func (r *checked) print(w io.Writer, asJSON bool) error {
 		tables = append(tables, r.Reach)
 	}
 	for _, result := range tables {
-		if err := result.Print(w); err != nil {
+		if err := verdict.Print(w, result); err != nil {
 			return err
 		}
 		fmt.Fprintln(w)

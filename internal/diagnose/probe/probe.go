@@ -28,7 +28,7 @@ const version = 1
 // for a processor of another version.
 var magic = [4]byte{wire.Version, 'r', 'c', 'h'}
 
-// Version 0.1.0 has another magic, and its kinds begin at 1. It ignores the flags and the flow.
+// The old form has another magic, and its kinds begin at 1. It is needed only beside check --reach --shift of release 0.20.0.
 var oldMagic = [4]byte{'S', 'r', 'c', 'h'}
 
 const oldKinds = Probe - 1
@@ -64,7 +64,7 @@ type Header struct {
 	Entries uint16 // number of entries in the body of a report, one for each host that the reporter has heard
 	Name    uint8  // length in bytes of the sender's name, with which the body begins
 	Guest   bool   // whether the sender is a running processor that takes part in the test, and not a test program
-	Old     bool   // whether the datagram has the magic number and the kind codes of version 0.1.0
+	Old     bool   // whether the datagram has the magic number and the kind codes of the old form
 }
 
 var (

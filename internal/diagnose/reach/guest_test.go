@@ -4,22 +4,17 @@ import (
 	"testing"
 
 	"stampede/batch"
-	"stampede/internal/diagnose/doctor"
 )
 
 // Hosts whose processors run take part in a test like any other.
 func TestGuestsTakePart(t *testing.T) {
 	for _, multicast := range []bool{true, false} {
 		w := newWorld(t, 3, multicast)
-		for _, r := range w.runs[1:] {
-			r.guest, r.Peers = true, nil
-		}
+		w.MakeGuest(1)
+		w.MakeGuest(2)
 		w.rounds(12)
 		if r := w.runs[0].result(); len(r.Hosts) != 3 || len(r.Links) != 6 && multicast || len(r.Links) != 4 && !multicast {
 			t.Errorf("multicast %v: %+v", multicast, r)
-		}
-		if g := w.grades(); len(g[doctor.Good]) != 1 || len(g) != 1 {
-			t.Errorf("multicast %v: %+v", multicast, g)
 		}
 	}
 }
@@ -30,7 +25,7 @@ func TestGuestIsNoAmplifier(t *testing.T) {
 	guest := w.runs[1]
 	guest.guest = true
 	asked, answered := 0, 0
-	w.drop = func(from, _ int, _ bool, train *batch.Train) bool {
+	w.Drop = func(from, _ int, _ bool, train *batch.Train) bool {
 		if from == 0 {
 			asked += train.Bytes
 			return false
@@ -49,7 +44,7 @@ func TestGuestProvesAddresses(t *testing.T) {
 	w := newWorld(t, 2, true)
 	guest := w.runs[1]
 	guest.guest = true
-	w.drop = func(from, _ int, _ bool, train *batch.Train) bool { return from == 1 }
+	w.Drop = func(from, _ int, _ bool, train *batch.Train) bool { return from == 1 }
 	w.runs[0].order = append(w.runs[0].order, &peer{id: guest.id, address: w.cables[1].facts.Local, hears: map[uint64]entry{}}) // so it sends to this id
 	w.runs[0].hosts[guest.id] = w.runs[0].order[0]
 	w.rounds(20)
@@ -68,9 +63,8 @@ func TestMuteProcessor(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := w.runs[0].result()
-	all := r.Judge(1)
-	if len(r.Mute) != 1 || r.Counters.Foreign != 0 || len(all) != 1 || all[0].Grade != doctor.Unknown {
-		t.Errorf("%+v: %+v", r, all)
+	if len(r.Mute) != 1 || r.Counters.Foreign != 0 {
+		t.Errorf("%+v", r)
 	}
 	w.rounds(2)
 	if r := w.runs[0].result(); len(r.Mute) != 0 || len(r.Hosts) != 2 {

@@ -69,6 +69,6 @@ func TestFormatStays(t *testing.T) {
 	b := m.encode(150)
 	var back message
 	if string(b[:6]) != "Srch\x01\x03" || back.decode(b) != probe.Valid || back.Kind != probe.Report || !back.Old || probe.Is(b) {
-		t.Errorf("as version 0.1.0: %x", b)
+		t.Errorf("in the old form: %x", b)
 	}
 }

@@ -67,8 +67,9 @@ type Config struct {
 	// Expect ends the test early, when so many other hosts are known and probes arrive
 	// between any two of them. 0 means never.
 	Expect int
-	// Old uses the datagrams of version 0.1.0, which a Guest does not take.
-	Old bool
+	// OldCluster is the number of the cluster in the old form of the datagrams, which release 0.20.0 uses on shifted ports.
+	// That release takes no other form there, so a host that hears the old one sends it from then on. 0 = ignore it.
+	OldCluster uint64
 }
 
 // Counters count datagrams.
@@ -102,6 +103,7 @@ type run struct {
 	burst    batch.SendBatch
 	message  message
 	counters Counters
+	sendsOld bool             // whether the old form of the datagrams was heard; see Config.OldCluster
 	guest    bool             // whether this host is a running processor that only takes part in other hosts' tests
 	mute     []netip.AddrPort // addresses of running processors that were overheard; Result.Mute lists those that took no part in the test
 }
@@ -229,7 +231,7 @@ func (r *run) sendProbes(to netip.AddrPort, id uint64, first Way, numbers []uint
 
 func (r *run) newProbe(w Way, to uint64, number *uint32, length int) []byte {
 	*number++
-	m := message{Kind: probe.Probe, Way: uint8(w), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: to, Sent: r.now, Number: *number, name: r.Name}
+	m := message{Kind: probe.Probe, Way: uint8(w), Old: r.sendsOld, Cluster: r.clusterIn(r.sendsOld), Sender: r.id, Guest: r.guest, To: to, Sent: r.now, Number: *number, name: r.Name}
 	return m.encode(length)
 }
 
@@ -241,7 +243,7 @@ var commonMTUs = []int{9000, 4000, 1500, 1492, 1450, 1420, 1400, 1280, 576}
 // than a full datagram.
 func (r *run) lengths() (all []int) {
 	for _, mtu := range commonMTUs {
-		if n := mtu - headersOf(r.info.Local); n < r.info.DatagramBytes {
+		if n := mtu - OverheadBytes(r.info.Local); n < r.info.DatagramBytes {
 			all = append(all, n)
 		}
 	}
@@ -251,8 +253,8 @@ func (r *run) lengths() (all []int) {
 	return all
 }
 
-// headersOf returns the bytes that IP and UDP add to a datagram.
-func headersOf(a netip.AddrPort) int {
+// OverheadBytes returns the bytes that IP and UDP add to a datagram.
+func OverheadBytes(a netip.AddrPort) int {
 	if a.Addr().Is6() {
 		return 40 + 8
 	}
@@ -277,7 +279,7 @@ func (r *run) sendReports() error {
 	}
 	room := max((r.info.DatagramBytes-probe.HeaderBytes-maxName)/entryBytes, 1) // entries in a datagram
 	for from := 0; from == 0 || from < len(r.order); from += room {
-		m := message{Kind: probe.Report, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, name: r.Name}
+		m := message{Kind: probe.Report, Old: r.sendsOld, Cluster: r.clusterIn(r.sendsOld), Sender: r.id, Guest: r.guest, name: r.Name}
 		for _, h := range r.order[from:min(from+room, len(r.order))] {
 			h.heard.ID = h.id
 			m.entries = append(m.entries, h.heard)
@@ -330,9 +332,9 @@ func (r *run) takeOne(b []byte, a *batch.Received) (*peer, error) {
 		dropped = &c.Absurd
 	case probe.Valid:
 		switch {
-		case m.Old != r.Old:
+		case m.Old && r.OldCluster == 0:
 			dropped = &c.Foreign
-		case m.Cluster != r.Cluster:
+		case m.Cluster != r.clusterIn(m.Old):
 			dropped = &c.Clusters
 		case m.Sender == r.id:
 			dropped = &c.Own
@@ -348,6 +350,7 @@ func (r *run) takeOne(b []byte, a *batch.Received) (*peer, error) {
 	if h == nil {
 		return nil, nil
 	}
+	r.sendsOld = r.sendsOld || m.Old
 	if m.Kind == probe.Echo && m.Sent == h.proof {
 		h.answers = true
 	}
@@ -378,6 +381,14 @@ func (r *run) takeOne(b []byte, a *batch.Received) (*peer, error) {
 		}
 	}
 	return h, nil
+}
+
+// clusterIn returns the number of the cluster in the old or the present form of the datagrams.
+func (c *Config) clusterIn(old bool) uint64 {
+	if old {
+		return c.OldCluster
+	}
+	return c.Cluster
 }
 
 // isProcessor reports whether b comes from a processor of this cluster.
@@ -441,14 +452,14 @@ func (r *run) takeProbe(h *peer, m *message, length int) error {
 	if r.guest && !h.answers && m.To == 0 {
 		return r.ask(h)
 	}
-	answer := message{Kind: probe.Echo, Way: m.Way, Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: m.Sent, Number: m.Number}
+	answer := message{Kind: probe.Echo, Way: m.Way, Old: r.sendsOld, Cluster: r.clusterIn(r.sendsOld), Sender: r.id, Guest: r.guest, To: h.id, Sent: m.Sent, Number: m.Number}
 	return r.send(h.address, answer.encode(0))
 }
 
 // ask sends a probe whose echo proves that a host receives what is sent to its address.
 func (r *run) ask(h *peer) error {
 	h.numbers[Unicast]++
-	m := message{Kind: probe.Probe, Way: uint8(Unicast), Old: r.Old, Cluster: r.Cluster, Sender: r.id, Guest: r.guest, To: h.id, Sent: h.proof, Number: h.numbers[Unicast]}
+	m := message{Kind: probe.Probe, Way: uint8(Unicast), Old: r.sendsOld, Cluster: r.clusterIn(r.sendsOld), Sender: r.id, Guest: r.guest, To: h.id, Sent: h.proof, Number: h.numbers[Unicast]}
 	return r.send(h.address, m.encode(0))
 }
 

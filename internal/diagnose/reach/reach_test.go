@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/diagnose/doctor"
 	"stampede/internal/diagnose/probe"
 	"stampede/internal/testkit/testenv"
 	"stampede/sock"
@@ -44,22 +43,24 @@ func TestAllHearAll(t *testing.T) {
 				t.Errorf("%+v", l)
 			}
 		}
-		if g := w.grades(); len(g[doctor.Good]) != 1 || len(g) != 1 {
-			t.Errorf("%+v", g)
-		}
 	}
 }
 
-func TestDuplicatesAreNamed(t *testing.T) {
+func TestHostsFollowOneThatSendsTheOldForm(t *testing.T) {
 	w := newWorld(t, 3, true)
-	w.cables = append(w.cables, w.cables[0]) // the first host receives everything twice
-	w.rounds(12)
-	g := w.grades()
-	if len(g[doctor.Better]) != 2 || !strings.Contains(g[doctor.Better][0].Found, "of h2 (10.0.0.2:5500) to h1 (10.0.0.1:5500) were duplicated") {
-		t.Errorf("%+v", g)
+	for _, r := range w.runs {
+		r.OldCluster = 2
 	}
-	if all := w.runs[1].result().Judge(2); len(all) != 1 || all[0].Grade != doctor.Good {
-		t.Errorf("at the second host: %+v", all)
+	w.rounds(2)
+	if w.runs[0].sendsOld {
+		t.Error("the old form is sent without need")
+	}
+	w.runs[2].sendsOld = true
+	w.rounds(12)
+	for i, r := range w.runs {
+		if !r.sendsOld || r.counters.Foreign+r.counters.Clusters > 0 {
+			t.Errorf("host %d: sends the old form: %v, %+v", i, r.sendsOld, r.counters)
+		}
 	}
 }
 
@@ -70,79 +71,6 @@ func TestGuestThatBeginsAgainSendsNoDuplicates(t *testing.T) {
 	}
 	if h.duplicates != 1 {
 		t.Errorf("%d duplicates, want only the last probe", h.duplicates)
-	}
-}
-
-func TestLossIsNotRoundedAway(t *testing.T) {
-	for h, want := range map[Heard]string{{9999, 10000}: "99.9%", {10000, 10000}: "100%", {1, 3}: "33.3%"} {
-		if got := h.percent(); got != want {
-			t.Errorf("%+v: %s", h, got)
-		}
-	}
-}
-
-func TestWhatDoesNotArriveIsTold(t *testing.T) {
-	lone := func(train *batch.Train) bool { return train.Count == 1 }
-	for says, c := range map[string]struct {
-		drop   func(from, to int, multicast bool, train *batch.Train) bool
-		change string
-		links  int
-	}{
-		"multicast of h2 (10.0.0.2:5500) does not reach h3 (10.0.0.3:5500), unicast does": {
-			func(from, to int, multicast bool, _ *batch.Train) bool { return from == 1 && to == 2 && multicast }, "IGMP", 1},
-		"nothing of h1 (10.0.0.1:5500) reaches h3 (10.0.0.3:5500)": {
-			func(from, to int, _ bool, _ *batch.Train) bool { return from == 0 && to == 2 }, "firewalls", 1},
-		"hosts that others hear and this one does not: 1": {
-			func(from, to int, _ bool, _ *batch.Train) bool { return from == 2 && to == 0 }, "firewalls", 1},
-		"datagrams of 1472 bytes of h1 (10.0.0.1:5500) do not reach h2 (10.0.0.2:5500); 1392 bytes do": {
-			func(from, to int, _ bool, train *batch.Train) bool { return to == 1 && train.SegmentBytes > 1400 }, "mtu = 1420", 2},
-		"multicast datagrams of 1472 bytes of h1 (10.0.0.1:5500) do not reach h2 (10.0.0.2:5500), unicast ones do": {
-			func(from, _ int, multicast bool, train *batch.Train) bool {
-				return from == 0 && multicast && train.SegmentBytes > 1400
-			}, "set peers", 2},
-		"trains of datagrams of h1 (10.0.0.1:5500) do not reach h2 (10.0.0.2:5500), lone ones do": {
-			func(from, to int, _ bool, train *batch.Train) bool { return from == 0 && !lone(train) }, `gso = "off"`, 2},
-	} {
-		w := newWorld(t, 3, true)
-		w.drop = c.drop
-		w.rounds(24)
-		bad := w.grades()[doctor.Bad]
-		found := false
-		for _, f := range bad {
-			found = found || f.Found == says && strings.Contains(strings.Join(f.Change, ""), c.change)
-		}
-		// A host that is not heard does not answer either, so there may be more findings.
-		if !found || len(bad) < c.links {
-			t.Errorf("%s: found %+v", says, bad)
-		}
-	}
-}
-
-func TestLossesAreTold(t *testing.T) {
-	w := newWorld(t, 2, true)
-	n := 0
-	w.drop = func(from, _ int, _ bool, _ *batch.Train) bool { n++; return from == 1 && n%10 == 0 }
-	w.rounds(60)
-	g := w.grades()
-	if len(g[doctor.Bad]) > 0 || len(g[doctor.Better]) != 1 || !strings.Contains(g[doctor.Better][0].Found, "lost") {
-		t.Errorf("%+v", g)
-	}
-}
-
-func TestNobodyIsThere(t *testing.T) {
-	w := newWorld(t, 1, true)
-	w.rounds(3)
-	r := w.runs[0].result()
-	all := r.Judge(0)
-	if len(all) != 1 || all[0].Grade != doctor.Bad || !strings.Contains(all[0].Found, "0 of 1") {
-		t.Errorf("%+v", all)
-	}
-	if change := all[0].Change[0]; !strings.Contains(change, "use unicast (peers), and across routers raise ttl") {
-		t.Error(change)
-	}
-	r.Hosts[0].Address = netip.MustParseAddrPort("127.0.0.1:5501")
-	if change := r.Judge(0)[0].Change[0]; !strings.Contains(change, "set bind") {
-		t.Error(change)
 	}
 }
 
@@ -196,26 +124,10 @@ func TestHostileInput(t *testing.T) {
 	if n := len(r.hosts[1<<20].hears); n > MaxHosts+1 {
 		t.Errorf("the reports of one host fill %d entries", n)
 	}
-	var out bytes.Buffer
-	if err := r.result().Print(&out); err != nil || strings.ContainsRune(out.String(), '\x1b') {
-		t.Errorf("%v: %q", err, out.String())
-	}
-}
-
-// The table of 100 hosts fits 80 columns.
-func TestPrint(t *testing.T) {
-	r := Result{Datagram: 1472, Multicast: true, Links: []Link{{
-		From: 98, To: 99, Largest: 1472, UnicastTrip: Trip{123456 * time.Microsecond, 1234567 * time.Microsecond},
-		Heard: Ways{{995, 1000}, {}, {1, 1}, {995, 1000}, {1, 1}, {}},
-	}}}
-	want := `
-        multicast             unicast
-hosts   short  1472 B  train  short  1472 B  train  largest  trip p50/max
-99→100  99.5%  none    100%   99.5%  100%    none   1472 B   123.456ms/1.234567s
-`
-	var out strings.Builder
-	if err := r.Print(&out); err != nil || out.String() != want {
-		t.Errorf("%v\n%s", err, out.String())
+	for _, h := range r.result().Hosts {
+		if strings.ContainsRune(h.Name, '\x1b') {
+			t.Errorf("a name controls the terminal: %q", h.Name)
+		}
 	}
 }
 

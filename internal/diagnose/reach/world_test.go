@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"stampede/batch"
-	"stampede/internal/diagnose/doctor"
 	"stampede/sock"
 )
 
@@ -17,8 +16,8 @@ type world struct {
 	t      *testing.T
 	runs   []*run
 	cables []*cable
-	// drop reports whether a train is lost. If it is nil, none is.
-	drop func(from, to int, multicast bool, train *batch.Train) bool
+	// Drop reports whether a train is lost. If it is nil, none is.
+	Drop func(from, to int, multicast bool, train *batch.Train) bool
 }
 
 // cable is the network as one host sees it.
@@ -58,7 +57,7 @@ func (n *cable) Send(b *batch.SendBatch) error {
 		train := &b.Trains[i]
 		for to, other := range n.w.cables {
 			multicast := !train.To.IsValid()
-			if other == n || !multicast && other.facts.Local != train.To || n.w.drop != nil && n.w.drop(n.i, to, multicast, train) {
+			if other == n || !multicast && other.facts.Local != train.To || n.w.Drop != nil && n.w.Drop(n.i, to, multicast, train) {
 				continue
 			}
 			other.queue = append(other.queue, batch.Received{
@@ -100,13 +99,4 @@ func (w *world) rounds(n int) {
 			}
 		}
 	}
-}
-
-// grades returns the findings of the first host by grade.
-func (w *world) grades() map[doctor.Grade][]doctor.Finding {
-	all := map[doctor.Grade][]doctor.Finding{}
-	for _, f := range w.runs[0].result().Judge(len(w.runs) - 1) {
-		all[f.Grade] = append(all[f.Grade], f)
-	}
-	return all
 }
