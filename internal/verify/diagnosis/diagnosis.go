@@ -82,7 +82,7 @@ var patterns = sync.OnceValue(func() []pattern {
 		{DuplicateID, regexp.MustCompile(`processor id \d+ is used at`)},
 		{OtherSettings, regexp.MustCompile(`: give all the same |has no room for datagrams`)},
 		{OtherVoters, regexp.MustCompile(`: set the same expect`)},
-		{Surplus, regexp.MustCompile(`gives votes only to the ids 1 to (\d+)`)},
+		{Surplus, regexp.MustCompile(`there is no quorum: .* means the ids 1 to (\d+)`)},
 		{OtherIdentity, regexp.MustCompile(`(?:runs|datagrams of) another version|runs Corosync|the same key file|another cluster name|cluster with another name`)},
 		{Crowded, regexp.MustCompile(`more processors are heard than|cannot be in one configuration with this processor`)},
 		{SlowProgram, regexp.MustCompile(`a handle that does not receive its events`)},
