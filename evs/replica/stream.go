@@ -30,6 +30,10 @@ type Result = client.Result
 // To resume after a crash, number your commands, and let the Machine store the last number. Open the replica again, get
 // that number with [Replica.Read] at this replica, and send the rest through a new Stream. Once that Read has called
 // its function, no further command from before the crash takes effect.
+//
+// Every replica keeps the results of the commands in flight, and Send can only estimate their size. So limit these commands
+// yourself if results can suddenly become large (16,384 results of 256 KiB take 4 GiB), or if both commands and results are
+// large and you are slow to call Receive.
 type Stream struct {
 	d       *driver
 	spinner *spinner // nil without Options.Spin

@@ -28,6 +28,17 @@
 // spins takes plain messages from the rings itself (requestring.go). While a request waits for the cluster, another
 // goroutine reads the next one (readahead.go).
 //
+// # Reasons
+//
+//   - A request is copied out of the ring before it is checked, or its program could change it after the check.
+//   - The loop copies each event to all programs. With an ordinary handle for each, programs that do not read would occupy
+//     the processor's memory, and stop the cluster.
+//   - Even short events wait in one copy. A copy for each program saves CPU time, but then a few paused programs use up
+//     client-memory.
+//   - A program gets its own messages of a datagram as a sparse run. The whole datagram with a filter would show it the
+//     messages of groups that it may not join, and multiply the bytes by the number of groups.
+//   - The transport never changes, because that would require ordering records across socket and ring.
+//
 // # Other parts
 //
 //	daemon.go      starts and stops everything; listen_unix.go, keepsocket.go: the socket

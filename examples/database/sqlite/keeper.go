@@ -31,6 +31,17 @@
 //
 // Replicas compare results, and apply old commands again. So a running service takes a change of a statement, or of
 // what Apply refuses, as a new version of its state machine: see replica.Options.MaxVersion.
+//
+// # Other drivers
+//
+// A port to another driver must avoid these traps:
+//
+//   - A deferred foreign key fails only at COMMIT. So refuse a command if SQLITE_DBSTATUS_DEFERRED_FKS is not 0 after it.
+//     If the driver does not offer that value, use PRAGMA foreign_key_check, which reads whole tables.
+//   - RAISE(ROLLBACK) and ON CONFLICT ROLLBACK end the shared transaction. Begin another, and repeat the commands accepted
+//     since the last commit. That can take a second, so prefer ABORT.
+//   - SQLite reports no error for a second statement in one text, for missing arguments, or for a truncated last page.
+//     Check for these, but accept a short file if the WAL has its missing pages.
 package sqlite
 
 import (
