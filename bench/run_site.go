@@ -19,6 +19,7 @@ import (
 type site struct {
 	lab      *lab.Lab
 	machines []*fleet.Machine
+	ports    reservation // of the current try on the loopback interface
 }
 
 // The UDP ports of hosts that have addresses of their own.
@@ -43,7 +44,7 @@ func (x *site) addresses(s *Scenario) (own []netip.AddrPort, group uint16, devic
 			own, devices[i] = append(own, netip.AddrPortFrom(m.Address[s.IP], networkPort)), m.Interface
 		}
 	default:
-		if own, err = freePorts(s.IP, n+1); err == nil {
+		if own, err = x.ports.reserve(s.IP, n+1); err == nil {
 			return own[:n], own[n].Port(), devices, nil
 		}
 	}

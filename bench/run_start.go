@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -221,22 +220,4 @@ func assign(s *Scenario, where *site) ([]worker.Assignment, error) {
 		all[s.Hosts].Target = own[s.Hosts+1]
 	}
 	return all, nil
-}
-
-// freePorts returns n UDP ports of the loopback interface that are free now. Another program
-// may take one of them before the worker does; then the run is tried again.
-func freePorts(ip, n int) (ports []netip.AddrPort, err error) {
-	address := "127.0.0.1:0"
-	if ip == 6 {
-		address = "[::1]:0"
-	}
-	for range n {
-		c, err := net.ListenPacket("udp", address)
-		if err != nil {
-			return nil, fmt.Errorf("bench: a free port: %w", err)
-		}
-		defer c.Close() // all stay taken until there are enough
-		ports = append(ports, c.LocalAddr().(*net.UDPAddr).AddrPort())
-	}
-	return ports, nil
 }

@@ -15,8 +15,8 @@ type ServerSockets struct {
 	Abstract string // name of an abstract Unix socket, with its @; "" = none
 }
 
-// checkFree returns an error if another program has one of the sockets. It sends nothing to that program.
-func (s *ServerSockets) checkFree(ip netip.Addr) error {
+// CheckFree returns an error if another program has one of the sockets. It sends nothing to that program.
+func (s *ServerSockets) CheckFree(ip netip.Addr) error {
 	for _, port := range s.TCP {
 		l, err := net.Listen("tcp", netip.AddrPortFrom(ip, port).String())
 		if err != nil {
@@ -46,7 +46,7 @@ func (s *ServerSockets) checkFree(ip netip.Addr) error {
 
 // openSocketCheck returns an empty system if the sockets of Assignment.MustBeFree are free.
 func openSocketCheck(a *Assignment) (*System, error) {
-	if err := a.MustBeFree.checkFree(a.Bind.Addr()); err != nil {
+	if err := a.MustBeFree.CheckFree(a.Bind.Addr()); err != nil {
 		return nil, fmt.Errorf("%w; bench uses only servers that it has started, so stop the other one, or choose other machines", err)
 	}
 	return &System{Close: func() error { return nil }}, nil
