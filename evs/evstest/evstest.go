@@ -26,8 +26,9 @@
 // # Time
 //
 // The test runs in a bubble of [testing/synctest]. Its clock stands still while a goroutine works, and
-// jumps when all of them wait. So [time.Sleep] costs nothing but the work that the processors do
-// meanwhile, a busy machine changes nothing, and all timeouts have their usual length.
+// jumps when all of them wait. So a busy machine changes nothing, and all timeouts have their usual length.
+// [time.Sleep] costs the work that the processors do meanwhile, and idle ones still exchange heartbeats: a simulated
+// second takes about 10 ms of CPU time with three processors, and 25 ms with five replicas.
 //
 // Let time pass between two steps of a test, with time.Sleep or with calls that wait for an answer.
 // Otherwise both happen at the same moment, and a message sent just before a crash is lost. The others notice a
