@@ -11,19 +11,22 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"stampede/internal/testkit/testenv"
 )
 
-// apart are groups of packages whose tests fail if floods or spinning take the CPUs. Each group runs by itself.
-var apart = [][]string{
-	{"sock"}, // it counts system calls, and also floods and spins
-	{"evs/corosync", "internal/suites/pacemaker", "internal/suites/differential", "internal/suites/networks"},
-}
+// alone are the packages whose tests count system calls, and also flood and spin. Even the steps in the background
+// would sometimes preempt them, so nothing else runs meanwhile.
+var alone = []string{"sock"}
+
+// apart are the packages whose tests fail if floods or spinning take the CPUs. They run before the others.
+var apart = []string{"evs/corosync", "internal/suites/pacemaker", "internal/suites/differential", "internal/suites/networks"}
 
 // slowest are the other packages that start first, so that none of them runs alone at the end.
 var slowest = []string{"cmd/stampede", "evs/libevs", "evs", "evs in a lab", "evs/replica", "bench", "evs/python"}
@@ -69,7 +72,7 @@ func TestPostponed(t *testing.T) {
 		}
 	}
 	slots := make(chan struct{}, 2*runtime.NumCPU()) // these tests wait for about half of the time
-	for _, group := range append(apart, slices.Concat(slowest, slices.Sorted(maps.Keys(jobs)))) {
+	runGroup := func(group []string) {
 		var running sync.WaitGroup
 		for _, pkg := range group {
 			list := jobs[pkg]
@@ -81,6 +84,18 @@ func TestPostponed(t *testing.T) {
 			})
 		}
 		running.Wait()
+	}
+	signalBackground(syscall.SIGSTOP)
+	runGroup(alone)
+	signalBackground(syscall.SIGCONT)
+	runGroup(apart)
+	runGroup(slices.Concat(slowest, slices.Sorted(maps.Keys(jobs))))
+}
+
+// signalBackground sends a signal to the steps that run in the background, if there are any.
+func signalBackground(s syscall.Signal) {
+	if group, err := strconv.Atoi(os.Getenv("CI_BACKGROUND")); err == nil {
+		syscall.Kill(-group, s) // It fails only if they have ended.
 	}
 }
 

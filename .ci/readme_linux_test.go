@@ -20,7 +20,7 @@ import (
 )
 
 // TestREADME pastes the commands of the README and the first steps into a shell, as an ordinary user in an empty directory.
-// Its go test includes the tests that take seconds. It leaves the tests that run in real time or need root to TestPostponed.
+// Its go test leaves the tests that run in real time or need root to TestPostponed.
 func TestREADME(t *testing.T) {
 	testenv.NeedRoot(t)
 	r := newReader(t)
@@ -101,7 +101,7 @@ func newReader(t *testing.T) *reader {
 
 	r.env = append(os.Environ(), testenv.RequireAll+"=",
 		testenv.PostponeReal+"=1", testenv.PostponeTo+"="+r.path("postponed"),
-		"GOFLAGS="+goEnv("GOFLAGS")+" -count=1 -timeout=60m -run=.", // see testenv.Quick
+		"GOFLAGS="+goEnv("GOFLAGS")+" -count=1 -timeout=60m "+os.Getenv("READER_GOFLAGS"),
 		"HOME="+r.path("home"), "TMPDIR="+r.path("home/tmp"), "PATH="+r.path("home/go/bin")+":"+os.Getenv("PATH"),
 		"GOPATH="+r.path("home/go"), "GOMODCACHE="+r.path("memory/modules"), "GOCACHE="+r.path("home/cache"),
 		"GOPROXY=file://"+r.path("proxy")+","+goEnv("GOPROXY"),

@@ -37,6 +37,7 @@ background() {
 # await_background waits for those steps, and prints their output.
 await_background() {
 	local pid
+	kill -CONT -- -"$worker" 2>/dev/null || true # the step real may have ended while it had stopped them
 	for pid in $(pgrep -g "$worker"); do # or other programs on this machine could keep them waiting
 		chrt --all-tasks --other --pid 0 "$pid" 2>/dev/null || true
 	done
@@ -49,11 +50,15 @@ await_background() {
 report() {
 	local status=$? name
 	set +e
-	[ -z "$worker" ] || { kill -- -"$worker" && wait "$worker"; } 2>/dev/null
+	[ -z "$worker" ] || { kill -- -"$worker" && kill -CONT -- -"$worker" && wait "$worker"; } 2>/dev/null
 	printf '\n%-12s %8s %8s %8s\n' step 'start, s' 'took, s' 'CPU, s'
 	awk '{ printf "%-12s %8d %8d %8d\n", $1, $2, $3, $4 + $5 }' "$scratch/times"
 	printf '\nfailed tries of tests that may try again: %d\n' "$(wc -l <"$RETRY_LOG")"
 	cat "$RETRY_LOG"
+	if [ -s "$scratch/unmarked" ]; then
+		printf '\ntests of over two seconds without testenv.NotShort:\n'
+		cat "$scratch/unmarked"
+	fi
 	while read -r name; do
 		status=1
 		printf '\nFAILED: step %s\n' "$name"
