@@ -71,7 +71,7 @@ func (f *labFlags) define(flags *pflag.FlagSet) {
 	flags.BoolVar(&o.Service, "service", false, "also run a replica of a service beside each processor (package evs/replica), call and follow it from inside and outside the cluster, upgrade it, back it up, and check all that its clients see")
 	flags.DurationVar(&o.ChangeVoters, "change-voters", 5*time.Second, "with --service: how often each replica changes the voters, on average; 0 means never")
 	flags.StringVar(&o.Client, "client", "", "with --daemon: the program that uses it, which takes the flags of stampede node --dial")
-	flags.StringVar(&o.Older, "older", "", "an older stampede, which every second host runs until a fault restarts its processor")
+	flags.StringVar(&o.Older, "older", "", "the previous release of stampede, which every second host runs until a fault restarts its processor")
 	flags.DurationVar(&o.Detect, "detect", 0, "silence after which a processor is suspected (default 300ms)")
 	flags.BoolVar(&o.CrashNotice, "crash-notice", false, "a processor that is killed tells the others at once")
 	flags.DurationVar(&o.Settle, "settle", 20*time.Second, "how long the cluster may take to come together")

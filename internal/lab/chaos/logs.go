@@ -53,13 +53,10 @@ func claimsIn(host int, log string) (all []logged) {
 	return all
 }
 
-// readClaims returns the claims in the logs of all hosts. It skips the lives of an older version.
+// readClaims returns the claims in the logs of all hosts.
 func (c *cluster) readClaims() (all []logged, err error) {
 	for _, h := range c.hosts[1:] {
 		for i := range h.traces {
-			if c.runsOlder(h, i) {
-				continue
-			}
 			log, err := os.ReadFile(c.logFile(h, i))
 			if err != nil {
 				return nil, err

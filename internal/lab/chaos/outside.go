@@ -45,12 +45,10 @@ type outside struct {
 // versionFile is the path of the file from which the nodes read outside.version.
 func (c *cluster) versionFile() string { return filepath.Join(c.dir, "version") }
 
-// advanceService raises the version of the service when that is due, and starts the clients with version 1. It waits
-// until no host runs Options.Older, because a released replica ends at the first change of version.
+// advanceService raises the version of the service when that is due, and starts the clients with version 1.
 func (c *cluster) advanceService(ctx context.Context) error {
 	o := &c.outside
-	older := slices.ContainsFunc(c.hosts[1:], func(h *host) bool { return c.runsOlder(h, max(len(h.traces)-1, 0)) })
-	if !c.o.Service || older || o.version == ledger.MaxVersion || time.Since(o.raisedAt) < min(c.o.Duration/2, 30*time.Second) {
+	if !c.o.Service || o.version == ledger.MaxVersion || time.Since(o.raisedAt) < min(c.o.Duration/2, 30*time.Second) {
 		return nil
 	}
 	o.version, o.raisedAt = o.version+1, time.Now()

@@ -15,9 +15,6 @@ import (
 // for a while, which its trace shows. It can also stop only the thread of the processor, while
 // the program goes on queueing messages. Only the claims in the logs show that.
 func checkParted(o *Options, done []Done, all []history, claims []logged, end int64) error {
-	if o.Older != "" {
-		return nil // released versions do part healthy members
-	}
 	detect := cmp.Or(o.Detect, evs.DefaultFailureTimeout)
 	tolerated := detect / 3
 	for i := range all {

@@ -46,11 +46,8 @@ func (r *Result) Print(w io.Writer) error {
 	if r.Calls != nil {
 		fmt.Fprintf(w, "service: %v\n", r.Calls)
 	}
-	switch {
-	case r.Outside != nil:
+	if r.Outside != nil {
 		fmt.Fprintf(w, "outside: %v\n", r.Outside)
-	case r.Calls != nil:
-		fmt.Fprintln(w, "outside: no clients, because the older program ran until the end")
 	}
 	if r.Stops > 0 {
 		fmt.Fprintf(w, "orderly stops that have lost no successful send: %d\n", r.Stops)

@@ -30,7 +30,7 @@ type send struct {
 // lossWarning matches the warnings by which a daemon or a node says that its last messages may not have arrived.
 var lossWarning = regexp.MustCompile(`level=WARN msg=(left |".*(may lack the last ones|may be lost))`)
 
-// silentStops returns the stops before end after which the log has no warning of a loss. It skips an older version.
+// silentStops returns the stops before end after which the log has no warning of a loss.
 func (c *cluster) silentStops(end int64) (all []stop, err error) {
 	for _, h := range c.hosts[1:] {
 		for _, s := range h.stops {
@@ -38,7 +38,7 @@ func (c *cluster) silentStops(end int64) (all []stop, err error) {
 			if err != nil {
 				return nil, err
 			}
-			if s.at < end && !c.runsOlder(h, s.life) && !lossWarning.Match(log) {
+			if s.at < end && !lossWarning.Match(log) {
 				all = append(all, s)
 			}
 		}
