@@ -163,3 +163,18 @@ func TestRandomCallsKeepTheBooks(t *testing.T) {
 		}
 	}
 }
+
+func TestRepeatedMessageMeetsTheGatesAsTheyAreNow(t *testing.T) {
+	g := newGates()
+	m := message(1000, slow)
+	for range 2 {
+		if !g.Admits(m) {
+			t.Fatal("a message without a gate is refused")
+		}
+		g.Owe(0, slow, &Notice{}, Debt{Bytes: 1, Through: 20})
+		if g.Admits(m) {
+			t.Fatal("the message passes a new gate without credit")
+		}
+		g.Open(slow)
+	}
+}
