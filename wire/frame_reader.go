@@ -31,6 +31,12 @@ func (r *FrameReader) Reset(frames []byte, offset int, first uint64) {
 	r.number = first
 }
 
+// Skip moves r past frames that the caller has read from Rest. They have so many bytes and messages.
+func (r *FrameReader) Skip(bytes, messages int) {
+	r.at += bytes
+	r.number += uint64(messages)
+}
+
 // Done reports whether the reader has reached the end of the datagram. If it is
 // false after Next has returned false, the datagram is invalid.
 func (r *FrameReader) Done() bool { return r.at >= len(r.b) }
