@@ -20,7 +20,7 @@ func TestNode(t *testing.T) {
 	testenv.NotShort(t)
 	testenv.NeedCommand(t, "node", "npm", "ps")
 	// The cache of go test notices a change only in files that this process has opened.
-	for _, pattern := range []string{"*.js*", "*.ts", "tests/*", "../../docs/node.md", "../../examples/node/*"} {
+	for _, pattern := range []string{"*.js*", "*.ts", "tests/*", "LICENSE", "../../LICENSE", "../../docs/node.md", "../../examples/node/*"} {
 		files, _ := filepath.Glob(pattern)
 		for _, f := range files {
 			_, err := os.ReadFile(f)

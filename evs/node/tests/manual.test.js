@@ -20,6 +20,8 @@ test('the package installs from npm pack', async (t) => {
   await npm('install', `./${(await npm('pack', join(import.meta.dirname, '..'))).stdout.trim()}`);
   assert.ok(existsSync(join(cwd, 'node_modules/stampede/stampede.d.ts')));
   assert.ok(!existsSync(join(cwd, 'node_modules/stampede/tests')));
+  // The package has a copy, because npm packs no symbolic link, and users may have turned its scripts off.
+  assert.equal(readFileSync(join(cwd, 'node_modules/stampede/LICENSE'), 'utf8'), read('LICENSE'));
   await run('node', ['--eval', 'require("stampede").connect.call'], options);
 
   await t.test('the loop outlasts its daemon, but not a disconnect', async () => {
