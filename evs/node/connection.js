@@ -12,7 +12,7 @@ import { abortable } from './waiting.js';
 /** @param {string | ConnectOptions} options */
 export async function connect(options = {}) {
   const { path, name = 'node', groupChanges = false, queueBytes = 0, signal } =
-    typeof options === 'string' ? { path: options } : options;
+    typeof options === 'object' ? options : { path: options };
   const hello = encodeHello(name, groupChanges, queueBytes);
   const requests = new Requests(), inbox = new Inbox();
 

@@ -5,6 +5,9 @@ import { join } from 'node:path';
 import { StampedeError } from './errors.js';
 import { Splitter } from './records.js';
 
+/** Matches a URL, an address with a port, or a port alone. No daemon will ever appear at such a path. */
+const NETWORK_ADDRESS = /^\w+:\/\/|^([^/]*:)?\d+$/;
+
 /**
  * @typedef {object} Reader
  * @property {(record: Buffer) => void} onRecord
@@ -69,6 +72,10 @@ export class RecordSocket extends Socket {
  * @param {NodeJS.ErrnoException} cause
  */
 function dialError(path, cause) {
+  if (cause.code === 'ENOENT' && NETWORK_ADDRESS.test(path)) {
+    const message = `${path} looks like a network address: give the path of the daemon's socket on this host`;
+    return new StampedeError('FAILED', message, cause);
+  }
   switch (cause.code) {
     case 'ENOENT': case 'ECONNREFUSED': case 'ECONNRESET':
       return new StampedeError('UNAVAILABLE', `no daemon runs at ${path}: start a daemon, or set STAMPEDE_SOCKET`, cause);

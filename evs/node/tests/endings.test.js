@@ -20,6 +20,18 @@ test('an absent or full daemon is temporary', async (t) => {
   await assert.rejects(connect(daemon.path), temporary('UNAVAILABLE'));
 });
 
+test('a network address in place of the path is final', async (t) => {
+  const error = { ...final('FAILED'), message: /network address/ };
+  for (const address of ['localhost:7000', '127.0.0.1:7000', '[::1]:7000', ':7000', '7000', 'a:1,b:2', 'tcp://host:7000']) {
+    await assert.rejects(connect(address), error);
+  }
+  const directory = temporaryDirectory(t);
+  t.mock.property(process, 'env', { STAMPEDE_SOCKET: 'localhost:7000' });
+  await assert.rejects(connect(), error);
+  await assert.rejects(connect(7000), TypeError);
+  await assert.rejects(connect(join(directory, 'daemon:1')), temporary('UNAVAILABLE'));
+});
+
 test('a connect that times out is temporary, and one that is aborted is not', async (t) => {
   const path = await mock(t, () => {});
   await assert.rejects(connect({ path, signal: AbortSignal.timeout(20) }), temporary('UNAVAILABLE'));
