@@ -1,13 +1,16 @@
 /** @import { Abortable, Connection, ConnectOptions, Data, Event, Groups } from './stampede.d.ts' */
-/** @import { Answer } from './records.js' */
+/** @import { Answer, Destination } from './records.js' */
 import { addAbortListener } from 'node:events';
 import { isAnyArrayBuffer } from 'node:util/types';
 import { closedError, StampedeError } from './errors.js';
 import { Inbox } from './inbox.js';
-import { decodeGroups, encodeGroups, encodeHello, encodeMessage, encodeRequest, FLUSH, JOIN, LEAVE } from './records.js';
+import { decodeGroups, encodeDestination, encodeGroups, encodeHello, encodeMessage, encodeRequest, FLUSH, JOIN, LEAVE } from './records.js';
 import { Requests } from './requests.js';
 import { findDaemon } from './socket.js';
 import { abortable } from './waiting.js';
+
+/** How many names a connection keeps in their encoded form. Encoding one costs as much as the rest of a send. */
+const MAX_DESTINATIONS = 1024;
 
 /** @param {string | ConnectOptions} options */
 export async function connect(options = {}) {
@@ -52,8 +55,8 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   const joined = new Set();
   /** @type {Map<string, number>} the positions of the last leaves that the receivers have yet to reach, oldest first */
   const leftAt = new Map();
-  /** @type {{ groups: Groups, encoded: Buffer } | undefined} the last group that was sent to */
-  let destination;
+  /** @type {Map<string, Destination>} the encodings of groups that were sent to */
+  const destinations = new Map();
   /** @type {Promise<void> | undefined} */
   let closed;
 
@@ -71,7 +74,12 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
    */
   function isWanted(event, position) {
     if (leftAt.size > 0) forgetLeaves(position);
-    return event.type !== 'message' || groupChanges || event.groups.some((name) => joined.has(name) && !leftAt.has(name));
+    if (event.type !== 'message' || groupChanges) return true;
+    const { groups } = event;
+    for (let i = 0; i < groups.length; i++) { // The methods of an array are slow if it is frozen.
+      if (joined.has(groups[i]) && !leftAt.has(groups[i])) return true;
+    }
+    return false;
   }
   /** @type {typeof isWanted} */
   const isWantedMessage = (event, position) => event.type === 'message' && isWanted(event, position);
@@ -97,10 +105,23 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   }
 
   /**
+   * Returns the next event, or a promise if it must wait. The promise would cost more than decoding the event.
    * @param {typeof isWanted} wants
    * @param {Abortable} [options]
+   * @returns {any}
    */
-  const take = (wants, options) => abortable(options?.signal, (resolve, reject) => inbox.take({ wants, resolve, reject }));
+  function take(wants, options) {
+    const signal = options?.signal, event = signal?.aborted ? undefined : inbox.poll(wants);
+    return event ?? abortable(signal, (resolve, reject) => inbox.take({ wants, resolve, reject }));
+  }
+
+  /** @param {Groups} groups */
+  function destinationOf(groups) {
+    if (typeof groups !== 'string') return encodeDestination(groups, maxGroups); // An array may have changed.
+    if (destinations.size > MAX_DESTINATIONS) destinations.clear();
+    return destinations.getOrInsertComputed(groups, encodeOneGroup);
+  }
+  const encodeOneGroup = (/** @type {string} */ name) => encodeDestination(name, maxGroups);
 
   /**
    * Joins or leaves. The set changes at once, because messages can overtake the answer. So an abort withdraws nothing.
@@ -124,15 +145,10 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
 
   /** @param {Abortable} [options] */
   async function* events(options) {
-    while (true) {
-      let event;
-      try {
-        event = await take(isWanted, options);
-      } catch (error) {
-        if (closed) return;
-        throw error;
-      }
-      yield event;
+    try {
+      while (true) yield take(isWanted, options);
+    } catch (error) {
+      if (!closed) throw error;
     }
   }
 
@@ -152,13 +168,10 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
       if (typeof options === 'string') throw new TypeError(`the options must be an object, like { guarantee: 'safe' }`);
       const payload = bytesOf(data);
       if (payload.length > maxMessage) throw new RangeError(`the message is longer than max-message, ${maxMessage} bytes`);
-      if (typeof groups !== 'string' || groups !== destination?.groups) { // An array may have changed.
-        destination = { groups, encoded: encodeGroups(groups, maxGroups) };
-      }
-      return requests.ask(encodeMessage(destination.encoded, payload, options?.guarantee ?? 'agreed'), resolve, reject);
+      return requests.ask(encodeMessage(destinationOf(groups), payload, options?.guarantee ?? 'agreed'), resolve, reject);
     }),
     flush: (options) => abortable(options?.signal, (resolve, reject) => requests.ask(encodeRequest(FLUSH), resolve, reject)),
-    receive: (options) => take(isWantedMessage, options),
+    receive: (options) => Promise.resolve(take(isWantedMessage, options)),
     close: (options) => (closed ??= close(options?.signal)),
   };
 }

@@ -75,6 +75,22 @@ export class Inbox {
     return () => this.#receivers.remove(place);
   }
 
+  /**
+   * Returns the next wanted event if it has already been read. This overtakes nobody, because receivers wait only
+   * while there are no events.
+   * @param {Receiver['wants']} wants
+   */
+  poll(wants) {
+    for (let next; (next = this.#events.shift());) {
+      if (this.#behind && !this.#events.first) {
+        this.#behind = false;
+        this.#socket.resume();
+      }
+      if (wants(next.event, next.position)) return next.event;
+    }
+    return undefined;
+  }
+
   /** @param {Buffer} record */
   #onRecord(record) {
     if (this.#onAttached) {
@@ -96,14 +112,9 @@ export class Inbox {
   }
 
   #serve() {
-    while (this.#receivers.first && this.#events.first) {
-      const { event, position } = this.#events.first;
-      this.#events.shift();
-      if (this.#receivers.first.wants(event, position)) this.#receivers.shift()?.resolve(event);
+    for (let event; this.#receivers.first && (event = this.poll(this.#receivers.first.wants));) {
+      this.#receivers.shift()?.resolve(event);
     }
-    if (this.#events.first) return;
-    if (this.#behind) this.#socket.resume();
-    this.#behind = false;
     while (this.#error && this.#receivers.first) this.#receivers.shift()?.reject(this.#error);
   }
 

@@ -18,6 +18,7 @@ const GROUP_BYTES = 32, NAME_BYTES = 64;
 const MAX_RECORD_BYTES = 128 << 20; // twice the longest message
 const READ_BYTES = 64 << 10;
 const LOOKAHEAD_BYTES = 1 << 10;
+const NUMBER_SIGN = '#'.charCodeAt(0);
 const NOTHING = Buffer.alloc(0);
 
 /** @param {number} length */
@@ -87,6 +88,11 @@ export function opOf(request) {
   return request[4];
 }
 
+/** @param {Buffer} request */
+export function getsAnswer(request) {
+  return opOf(request) !== MCAST || (request[5] & CONFIRM) !== 0;
+}
+
 /**
  * @param {Buffer} request
  * @param {number} id
@@ -110,14 +116,32 @@ export function encodeHello(name, groupChanges, queueBytes) {
 }
 
 /**
- * @param {Uint8Array} groups the result of encodeGroups
+ * @typedef {object} Destination
+ * @property {Buffer} groups the result of encodeGroups
+ * @property {number} flags
+ */
+
+/**
+ * A name with # may belong to a service, and only the daemon knows who may send there. Such a message asks for an
+ * answer, so that a refusal fails its own call. The client can foresee all other refusals.
+ * @param {Groups} names
+ * @param {number} maxGroups
+ * @returns {Destination}
+ */
+export function encodeDestination(names, maxGroups) {
+  const groups = encodeGroups(names, maxGroups);
+  return { groups, flags: groups.includes(NUMBER_SIGN) ? CONFIRM : 0 };
+}
+
+/**
+ * @param {Destination} destination
  * @param {Uint8Array} payload
  * @param {Guarantee} guarantee
  */
-export function encodeMessage(groups, payload, guarantee) {
+export function encodeMessage({ groups, flags }, payload, guarantee) {
   const code = GUARANTEES.indexOf(guarantee);
   if (code < 0) throw new RangeError(`there is no guarantee ${guarantee}: use one of ${GUARANTEES.join(', ')}`);
-  const record = encodeRequest(MCAST, groups, payload, CONFIRM);
+  const record = encodeRequest(MCAST, groups, payload, flags);
   record[6] = code;
   return record;
 }
@@ -129,7 +153,7 @@ export function encodeMessage(groups, payload, guarantee) {
 export function encodeGroups(groups, maxGroups) {
   const names = Array.isArray(groups) ? groups : [groups];
   if (names.length > maxGroups) throw new RangeError(`${names.length} groups are too many: use at most ${maxGroups}`);
-  const encoded = Buffer.alloc(GROUP_BYTES * names.length);
+  const encoded = Buffer.allocUnsafe(GROUP_BYTES * names.length).fill(0); // Unlike alloc, this uses the pool.
   for (const [i, name] of names.entries()) {
     if (typeof name !== 'string') throw new TypeError(`the name of a group must be a string, not ${typeof name}`);
     if (Buffer.byteLength(name) > GROUP_BYTES) throw new RangeError(`the group name ${name} has more than 32 bytes`);
@@ -142,12 +166,14 @@ export function encodeGroups(groups, maxGroups) {
 export function decodeGroups(encoded) {
   const names = [];
   for (let at = 0; at < encoded.length; at += GROUP_BYTES) {
-    names.push(encoded.toString('utf8', at, at + GROUP_BYTES).replace(/\0+$/, ''));
+    let end = at + GROUP_BYTES;
+    while (end > at && encoded[end - 1] === 0) end--;
+    names.push(encoded.toString('utf8', at, end));
   }
   return names;
 }
 
-/** An answer is a view of its record. Most are confirmations, of which only the first fields are read. */
+/** An answer is a view of its record. */
 export class Answer {
   #record;
 

@@ -13,6 +13,7 @@ const NETWORK_ADDRESS = /^\w+:\/\/|^([^/]*:)?\d+$/;
  * @property {(record: Buffer) => void} onRecord
  * @property {() => boolean} [onRead] is called after the records of each read; false pauses the socket
  * @property {(error?: StampedeError) => void} onEnd is called last, with an error if a record was malformed
+ * @property {() => void} [onWritten] is called as soon as the kernel has all bytes of a write, even during that call
  * @property {() => void} [onFailedWrite]
  */
 
@@ -52,6 +53,7 @@ export class RecordSocket extends Socket {
   _write(chunk, encoding, done) {
     super._write(chunk, encoding, (error) => {
       if (error) this.#reader.onFailedWrite?.();
+      else this.#reader.onWritten?.();
       done();
     });
   }

@@ -51,12 +51,13 @@ export interface Connection extends AsyncIterable<Event> {
   /** Leaves groups. Their unread messages are dropped for good, except with groupChanges. An abort does not undo the leave. */
   leave(groups: Groups, options?: Abortable): Promise<void>;
   /**
-   * Sends a copy of data, and resolves when the daemon has accepted it. That takes longer while the cluster is
-   * congested. If the signal or the connection's end interrupts that wait, a message that has begun to leave the
-   * process may still be delivered. The parts of an array form one message.
+   * Sends a copy of data, and resolves when that has left the process. It takes longer while the cluster is congested.
+   * If the signal or the connection's end interrupts the wait, a message that has begun to leave may still be
+   * delivered. The parts of an array form one message. If a group's name has a #, the call also waits for the daemon,
+   * which may deny it.
    */
   send(groups: Groups, data: Data | readonly Data[], options?: SendOptions): Promise<void>;
-  /** Resolves when all earlier messages have their place in the order. */
+  /** Resolves when all earlier messages have their place in the order, so that other connections cannot overtake them. */
   flush(options?: Abortable): Promise<void>;
   /** Returns the next message, and drops the other events before it. An abort loses no message. */
   receive(options?: Abortable): Promise<Message>;
@@ -66,8 +67,8 @@ export interface Connection extends AsyncIterable<Event> {
    */
   events(options?: Abortable): AsyncGenerator<Event, void, void>;
   /**
-   * Finishes the sends that have begun, and ends the connection. It gives up at an abort, or when the daemon has been
-   * silent for ten seconds. It rejects only with the code LOST, if messages of successful sends may be lost.
+   * Finishes the sends that have begun, and ends the connection. It gives up at an abort, or after ten seconds without
+   * progress. It rejects only with the code LOST, if messages of successful sends may be lost.
    */
   close(options?: Abortable): Promise<void>;
 }

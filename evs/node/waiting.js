@@ -10,16 +10,54 @@ import { addAbortListener } from 'node:events';
  */
 export function abortable(signal, begin) {
   if (!signal) return new Promise(begin);
-  /** @type {Disposable | undefined} */
-  let listener;
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
-    const cancel = begin(resolve, reject);
-    listener = addAbortListener(signal, () => {
+    let isSettled = false;
+    /** @type {(() => void) | undefined} */
+    let unwatch = undefined;
+    /** @param {(outcome: any) => void} settle */
+    const finishing = (settle) => (/** @type {unknown} */ outcome) => {
+      isSettled = true;
+      unwatch?.();
+      settle(outcome);
+    };
+    const cancel = begin(finishing(resolve), finishing(reject));
+    if (isSettled) return; // A listener would cost several times as much as a call that need not wait.
+    unwatch = watch(signal, () => {
       cancel?.();
       reject(signal.reason);
     });
-  }).finally(() => listener?.[Symbol.dispose]());
+  });
+}
+
+/** @type {WeakMap<AbortSignal, { callbacks: Queue<() => void>, listener: Disposable }>} */
+const watched = new WeakMap();
+
+/**
+ * Calls onAbort at an abort, unless the returned function is called before. All calls that wait with one signal share
+ * a listener, because a signal searches its whole list for each new one. The last call removes it, because a listener
+ * can keep a signal from being collected.
+ * @param {AbortSignal} signal
+ * @param {() => void} onAbort
+ */
+function watch(signal, onAbort) {
+  const { callbacks, listener } = watched.getOrInsertComputed(signal, listenTo);
+  const place = callbacks.push(onAbort);
+  return () => {
+    if (!callbacks.remove(place) || callbacks.first) return;
+    watched.delete(signal);
+    listener[Symbol.dispose]();
+  };
+}
+
+/** @param {AbortSignal} signal */
+function listenTo(signal) {
+  /** @type {Queue<() => void>} */
+  const callbacks = new Queue();
+  const listener = addAbortListener(signal, () => {
+    while (callbacks.first) callbacks.shift()?.();
+  });
+  return { callbacks, listener };
 }
 
 /**
@@ -72,12 +110,14 @@ export class Queue {
   }
 
   /**
-   * Removes a place, unless it has left the queue before.
+   * Removes a place, and reports whether it was still in the queue.
    * @param {Place<T>} place
    */
   remove(place) {
+    if (place.next === place) return false;
     place.previous.next = place.next;
     place.next.previous = place.previous;
     place.previous = place.next = place;
+    return true;
   }
 }

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { connect, StampedeError } from '../index.js';
 import { findDaemon } from '../socket.js';
-import { answer, cluster, eventually, mock, startDaemon, temporaryDirectory, text } from './support.js';
+import { answer, cluster, eventually, freeze, mock, startDaemon, temporaryDirectory, text } from './support.js';
 
 const BYE = 255;
 const temporary = (code) => ({ name: 'StampedeError', code, temporary: true });
@@ -159,8 +159,7 @@ test('close reports what a killed daemon may have lost, also after another error
 test('close gives up on a silent daemon, by itself or at an abort', async (t) => {
   const daemon = await startDaemon(t), patient = await daemon.connect(), hasty = await daemon.connect();
   await Promise.all([patient.send('h', 'x'), hasty.send('h', 'x')]);
-  daemon.process.kill('SIGSTOP');
-  await eventually(() => /^[T\n]+$/.test(execFileSync('ps', ['-Lo', 'state=', String(daemon.process.pid)])));
+  await freeze(daemon);
   await assert.rejects(hasty.close({ signal: AbortSignal.timeout(10) }), final('LOST'));
   t.mock.timers.enable({ apis: ['setInterval'] });
   const closing = patient.close();

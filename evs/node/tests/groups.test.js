@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { connect } from '../index.js';
-import { cluster, eventually, startDaemon, text } from './support.js';
+import { cluster, eventually, freeze, startDaemon, text } from './support.js';
 
 async function next(connection, matches) {
   for await (const event of connection) if (matches(event)) return event;
@@ -121,12 +121,41 @@ test('an aborted receive or iteration loses no message', async (t) => {
   assert.equal(await text(c), 'second');
 });
 
-test('an abort withdraws a send that waits, and finishes one that has begun', async (t) => {
+test('calls that wait with one signal share a listener, which the last one removes', async (t) => {
   const c = await (await startDaemon(t)).connect();
+  const controller = new AbortController(), { signal } = controller;
+  const receives = Array.from({ length: 100 }, () => c.receive({ signal }));
+  assert.equal(getEventListeners(signal, 'abort').length, 1);
+  await Promise.all([...receives, ...receives.map(() => c.send('g', 'x', { signal }))]);
+  assert.deepEqual(getEventListeners(signal, 'abort'), []);
+
+  const [served, ...others] = Array.from({ length: 3 }, () => c.receive({ signal }));
+  await Promise.all([served, c.send('g', 'x')]);
+  controller.abort();
+  await Promise.all(others.map((other) => assert.rejects(other, { name: 'AbortError' })));
+  await c.send('g', 'last');
+  assert.equal(await text(c), 'last');
+});
+
+test('messages to thousands of groups in turn keep their names', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  const names = Array.from({ length: 3000 }, (_, i) => `ö${i}`), wanted = names.filter((_, i) => i % 30 === 0);
+  await c.join(wanted);
+  await Promise.all([...names, ...names].map((name) => c.send(name, name)));
+  for (const name of [...wanted, ...wanted]) {
+    const { groups, data } = await c.receive();
+    assert.deepEqual([groups, String(data)], [[name], name]);
+  }
+});
+
+test('an abort withdraws a send that waits, and finishes one that has begun', async (t) => {
+  const daemon = await startDaemon(t), c = await daemon.connect();
+  await freeze(daemon); // Otherwise the first message might pass the socket at once.
   const controller = new AbortController(), { signal } = controller;
   const sends = [...Array(8).fill(Buffer.alloc(c.maxMessage)), 'withdrawn'].map((data) => c.send('g', data, { signal }));
   controller.abort();
   await Promise.all(sends.map((send) => assert.rejects(send, { name: 'AbortError' })));
+  daemon.process.kill('SIGCONT');
   await c.send('g', 'last');
   let whole = 0, data;
   while (({ data } = await c.receive()).data.length === c.maxMessage) whole++;

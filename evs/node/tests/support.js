@@ -103,14 +103,36 @@ export async function mock(t, onConnection, path = join(temporaryDirectory(t), '
   return path;
 }
 
-export function answer(op, { status = 0, id = 0, body = Buffer.alloc(0) } = {}) {
+export function answer(op, { status = 0, id = 0, number = 0, body = Buffer.alloc(0) } = {}) {
   const record = Buffer.alloc(24 + Math.ceil(body.length / 8) * 8);
   record.writeUInt32LE(24 + body.length);
   record[4] = op;
   record.writeUInt16LE(status, 6);
   record.writeUInt32LE(id, 8);
+  record.writeUInt32LE(number, 16);
   record.set(body, 24);
   return record;
+}
+
+/** Returns a connection to a mock that welcomes it, and then passes the request socket to onRequests. */
+export async function connectToMock(t, onRequests) {
+  const body = Buffer.alloc(32);
+  body.writeUInt32LE(1 << 20, 16); // max_message
+  body.writeUInt32LE(8, 20); // max_groups
+  const ATTACH = 9;
+  const connection = await connect(await mock(t, (socket) => socket.once('data', (request) => {
+    if (request[4] === ATTACH) return void socket.write(answer(ATTACH));
+    socket.write(answer(1, { id: 1, body }));
+    onRequests(socket);
+  })));
+  t.after(() => connection.close({ signal: AbortSignal.abort() }).catch(() => {}));
+  return connection;
+}
+
+/** Stops all threads of a daemon. */
+export async function freeze({ process }) {
+  process.kill('SIGSTOP');
+  await eventually(async () => /^[T\n]+$/.test((await run('ps', ['-Lo', 'state=', String(process.pid)])).stdout));
 }
 
 export const text = async (connection) => String((await connection.receive()).data);

@@ -21,7 +21,6 @@ type client struct {
 	probe    builder // builds the [probe] that makes single calls with this client
 	endings  []ending
 	inFlight int  // how many sends the program has begun at most, and not recorded
-	confirms bool // whether each send waits for the daemon's answer
 	shell    bool // whether the program is stampede send, which reads its messages and prints its count
 	embedded bool // whether the program is the sending host's processor, or the service's replica
 	service  bool // whether it talks to a service
@@ -38,7 +37,7 @@ var (
 	libcpg     = client{build: withLibcpg("sender"), probe: withLibcpg("probe"), endings: allEndings, inFlight: 1, corosync: true}
 	python     = client{build: pythonSender("blocking"), probe: pythonProbe("blocking"), endings: allEndings, inFlight: 1}
 	asyncio    = client{build: pythonSender("asyncio"), probe: pythonProbe("asyncio"), endings: allEndings, inFlight: 1}
-	node       = client{build: withNode("sender.js"), probe: withNode("probe.js"), endings: allEndings, inFlight: 16, confirms: true}
+	node       = client{build: withNode("sender.js"), probe: withNode("probe.js"), endings: allEndings, inFlight: 16}
 	shell      = client{build: shellSender, endings: []ending{daemonStops, terminated, exits, disconnected}, inFlight: 1, shell: true}
 	otherVerb  = client{build: shellSender, shell: true}
 )

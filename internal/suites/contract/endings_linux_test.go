@@ -85,8 +85,8 @@ func judge(t *testing.T, p *pair, tr trial) {
 	const maxRuns = 3
 	for run := 1; ; run++ {
 		o := p.run(t, tr)
-		uncounted := 0 // A signal can come between a send and its record, and a disconnect between a send and its answer.
-		if tr.ending == terminated || tr.ending == disconnected && p.client.confirms {
+		uncounted := 0 // A signal can come between a send and its record.
+		if tr.ending == terminated {
 			uncounted = p.client.inFlight
 		}
 		text := fmt.Sprintf("%+v: %d sends have succeeded, and %d messages have arrived", tr, o.succeeded, o.received)
