@@ -35,9 +35,12 @@ func usage(t *testing.T, program string, verb ...string) (all []string) {
 	return all
 }
 
+// deletedFlags are flags of the last release whose replacements the changelog names.
+var deletedFlags = []string{"bench --fabric", "bench --long", "bench --limits", "sim --figures", "lab --figure", "lab --times"}
+
 // testCommands looks for the released verbs and flags.
 func (r *release) testCommands(t *testing.T) {
-	missing(t, "stampede", usage(t, r.older), usage(t, r.newer))
+	missing(t, "stampede", usage(t, r.older), append(usage(t, r.newer), deletedFlags...))
 }
 
 // missing reports what is in the old list and not in the new one.
