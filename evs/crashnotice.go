@@ -26,6 +26,9 @@ var crashNoticeEnabled atomic.Bool
 // before the call. That code must not truncate a file, take a lock or bind a port. Nor may it start the program again, as
 // some crash reporters do. In the child, an init function may see "crash-notice" in os.Args[0] instead of the program's name.
 //
+// The child has the same flags as its parent. So pkill -9 -f with a pattern that matches only flags kills both, and the
+// notice may be lost. Begin the pattern with the program's name, or kill by process ID.
+//
 // The child needs Linux. If it cannot start, or dies, the processor logs one warning, and a crash costs the timeout.
 // See docs/failover.md.
 func EnableCrashNotice() {

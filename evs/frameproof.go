@@ -18,6 +18,9 @@ import (
 //
 // A doubt has many possible causes. But if it stays away during UDP, and returns with the frames, then they are the
 // cause. Each time that happens, UDP is used for longer.
+//
+// Sending on both paths would also survive a firewall that refuses UDP, but the duplicates would look like replays.
+// Instead, a socket keeps sending frames if its UDP multicast is refused.
 
 const (
 	// enoughDoubts is the number of doubts in a row, each about frames only, at which operators are told.

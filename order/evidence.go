@@ -24,6 +24,8 @@ import (
 // But a full queue can fall into step with a long series of answers, so the first series is not enough.
 //
 // Trains count as lost if one and the same member needs single datagrams for all of them.
+//
+// A lower MTU costs everybody throughput, so it needs stronger evidence than a harmless workaround such as pieces.
 
 const (
 	// enoughInPieces is the evidence at which the members change to shorter datagrams.

@@ -16,6 +16,10 @@ import (
 	"stampede/internal/kernel/poll"
 )
 
+// A packet socket takes Ethernet addresses from the kernel's tables, because those in arriving frames can be forged. Its
+// filters are classic BPF, because eBPF would need more privileges. Its frames pass the device's queue: PACKET_QDISC_BYPASS
+// would ignore traffic shaping, and drop the trains that a NIC cannot segment.
+
 // packetSocket is the packet socket of a rawPath or a ringPath.
 type packetSocket struct {
 	*base

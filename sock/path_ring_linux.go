@@ -28,6 +28,9 @@ import (
 // Send writes whole frames to the destinations for which the kernel's tables have an Ethernet
 // address on the socket's interface. All others get UDP, which makes the kernel ask for the
 // address. The monitor also tells when the tables change.
+//
+// A ring learns through io_submit that its UDP socket is readable. Checking at intervals would delay members on the same
+// host, and many containers forbid io_uring.
 
 // ringPath is the path of the kind Ring. Its source 0 is the ring, and source i+1 is descriptor i of the monitor.
 type ringPath struct {

@@ -95,7 +95,10 @@ func TestJSONInTheManual(t *testing.T) {
 		repeated := map[string][]string{} // fields that an earlier section describes, by the link to that section
 		rows := ""
 		typ := reflect.TypeOf(o.value)
-		inGoDoc := typ.PkgPath() == reflect.TypeFor[replica.Status]().PkgPath()
+		if typ.PkgPath() == reflect.TypeFor[replica.Status]().PkgPath() {
+			fmt.Fprintf(&tables, "\n`go doc ./evs/replica %s` has the fields.\n", typ.Name())
+			continue
+		}
 		fields := jsonFields(t, typ)
 		for _, f := range fields {
 			kind := jsonType(t, f.Type)
@@ -105,7 +108,7 @@ func TestJSONInTheManual(t *testing.T) {
 			name := fmt.Sprintf("`%s` (%s)", f.name, kind)
 			row := fmt.Sprintf("- %s: %s\n", name, f.meaning(fields))
 			switch first := describedIn[row]; {
-			case f.comment == "" || inGoDoc:
+			case f.comment == "":
 				plain = append(plain, name)
 			case first != nil:
 				link := jsonType(t, first)
@@ -123,9 +126,7 @@ func TestJSONInTheManual(t *testing.T) {
 		if len(plain) > 0 {
 			rows = "- " + strings.Join(plain, ", ") + "\n" + rows
 		}
-		if inGoDoc {
-			fmt.Fprintf(&tables, "\n`go doc ./evs/replica %s` explains the fields.\n", typ.Name())
-		}
+
 		tables.WriteString("\n" + rows)
 	}
 	const command = "go test ./cmd/stampede -run TestJSONInTheManual -update"

@@ -18,6 +18,9 @@ import (
 
 // This file has the steps between the states of client_state.go. Any goroutine may call its methods, except endRequests
 // and warnOfLoss, which belong to the client's own.
+//
+// A program that is too slow gets its bye before the seal. A send that meets the seal alone takes it for a stop, and would
+// return the wrong error.
 
 const byeTimeout = time.Second // time limit for writing the last answer to a client
 

@@ -6,6 +6,16 @@ import (
 	"slices"
 )
 
+// The rules do not guess which history the operator wants from its hosts and age. That would need twice as many conditions,
+// and would let a stale replica pause a running service. Only a history with a running majority stops another. The count of
+// restores alone does not tell which is newer, because the later restore may use an older backup.
+//
+// Imports of different data can be two services that share a name, so they keep running. The data, like the initial voters,
+// are compared by a checksum of 16 bits, so one such pair in 65,536 is mistaken for a split brain.
+//
+// A bootstrap does not wait for members without a replica, or a program that bootstraps many services would wait half a
+// second for each.
+
 // History is what a replica knows of one history of its service: its own, or another one with the same name.
 type History struct {
 	Lineage uint64

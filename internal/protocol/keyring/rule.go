@@ -7,6 +7,9 @@ import (
 	"stampede/internal/protocol/seal"
 )
 
+// The header names a key by its ID. If a single bit selected the key, all hosts would have to agree which of the two valid
+// keys is number 0.
+
 // A Host is another processor, as this one knows it.
 type Host struct {
 	Keys     [seal.MaxKeys]seal.ID // its valid keys, with the one that seals first; 0 stands for none

@@ -9,6 +9,9 @@ import (
 	"stampede/wire"
 )
 
+// Salts change with each configuration. With a salt for each start, receivers would have to remember the salts of
+// non-members.
+
 // configuration has what is needed to seal and open the datagrams of a configuration.
 type configuration struct {
 	tag     uint64             // hash of the configuration's id, as datagram headers carry it; not an authentication tag

@@ -18,7 +18,7 @@ import (
 var update = flag.Bool("update", false, "write the generated parts of documents")
 
 // docs/architecture.md lists the public packages of the plan and the other modules, each with the first
-// sentence of its comment. Internal packages and examples are not listed, but need a comment, too.
+// sentence of its comment. Internal packages, examples and the parts of bench are not listed, but need a comment, too.
 func TestPackageList(t *testing.T) {
 	var rows []string
 	add := func(path, note string) {
@@ -44,7 +44,7 @@ func TestPackageList(t *testing.T) {
 		return strings.Compare(strings.Replace(a, "]", " ", 1), strings.Replace(b, "]", " ", 1))
 	})
 	rows = slices.DeleteFunc(rows, func(row string) bool {
-		return strings.Contains(row, "/internal/") || strings.Contains(row, "../examples/")
+		return strings.Contains(row, "/internal/") || strings.Contains(row, "../examples/") || strings.Contains(row, "../bench/")
 	})
 	table := "\n| package | |\n|---|---|\n" + strings.Join(rows, "") + "\n"
 	const command = "go test ./internal/suites/archtest -run TestPackageList -update"
