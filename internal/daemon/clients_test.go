@@ -364,7 +364,7 @@ func TestNoBuffers(t *testing.T) {
 	must(t, err)
 	defer own.Close()
 	defer file.Close()
-	s := &socketTransport{eventSocket: eventSocket{own, ipcio.NewWriter(noBuffers{})}}
+	s := &socketTransport{eventSocket: eventSocket{conn: own, direct: ipcio.NewWriter(noBuffers{})}}
 	if n, full, err := s.write([][]byte{[]byte("event")}); n != 0 || !full || err != nil {
 		t.Errorf("%d bytes, full %v, %v", n, full, err)
 	}

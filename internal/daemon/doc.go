@@ -13,7 +13,7 @@
 //	    they are, and short single messages are gathered into runs; for a socket, each message becomes a record. At the
 //	    end of the pass, or earlier, the router passes the batch to the queues.
 //	 3. An empty queue writes its sections straight to its transport, still on the loop (queue.go). The hello has chosen the
-//	    transport for good (transport.go). Neither kind blocks.
+//	    transport for good (transport.go, eventsocket.go). Neither kind blocks.
 //	 4. What the transport does not take, or the loop has no time to write, waits in the queue. It is stored once for
 //	    all clients of a user (memory.go, blocks.go). A goroutine writes it when the program reads, and ends when the
 //	    queue is empty. Until then, later events wait behind it.
