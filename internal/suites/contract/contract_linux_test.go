@@ -45,14 +45,23 @@ func (r row) testName() string {
 	return strings.NewReplacer("`", "", ",", "", "/", "-").Replace(r.name)
 }
 
+// isInSample reports whether a plain go test runs the first check of a cell. The sample has all promises of one
+// interface. Of the others it has one that is quick to check and takes messages all the way to a receiver.
+func isInSample(r row, promise string) bool { return r.name == rows[0].name || promise == "Buffer" }
+
 func TestPromisesHold(t *testing.T) {
-	testenv.NotShort(t)
+	if testing.Short() {
+		testenv.NotShort(t)
+	}
 	t.Logf("-seed %d", *seed)
 	for _, r := range rows {
 		t.Run(r.testName(), func(t *testing.T) {
 			t.Parallel()
 			for i, c := range r.cells() {
-				for _, check := range c.checks {
+				for n, check := range c.checks {
+					if testenv.Quick() && (n > 0 || !isInSample(r, promises[i])) {
+						break
+					}
 					t.Run(promises[i], func(t *testing.T) { check(t, r.client) })
 				}
 			}

@@ -9,7 +9,8 @@
 //   - A probe obeys lines on its standard input, so each check is written once for all languages. Its witness is another
 //     probe in the group, or a service that prints the commands which it applies.
 //
-// The quick test draws two endings for each sender. The long one tries all, and -seed repeats a draw:
+// A plain go test runs a sample of the cells. With -run, all cells run, with two drawn endings for each sender, and -seed
+// repeats a draw. The long test tries all endings:
 //
 //	LONG_TESTS=1 go test -v ./internal/suites/contract
 package contract
