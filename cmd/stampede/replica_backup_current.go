@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"stampede/evs/replica"
 	"stampede/internal/replication/journal"
 )
 
@@ -89,14 +88,14 @@ func pauseUnlessDone(ctx context.Context) error {
 }
 
 // checkNotOlder returns an error if path is a sound backup with committed entries that a fresh backup lacks.
-func checkNotOlder(ctx context.Context, fresh replica.BackupInfo, path string) error {
+func checkNotOlder(ctx context.Context, fresh journal.Backup, path string) error {
 	old, err := journal.OpenSource(path)
 	if err != nil { // It does not exist, or is no backup.
 		return nil
 	}
 	defer old.Close()
 	committed := max(old.Committed, old.Snapshot.Index)
-	if fmt.Sprintf("%016x", old.Lineage) != fresh.History || committed <= fresh.Last || old.Check(ctx) != nil {
+	if old.Lineage != fresh.Lineage || committed <= fresh.Last || old.Check(ctx) != nil {
 		return context.Cause(ctx)
 	}
 	return fmt.Errorf("%s is kept, because it has %d entries, and this replica only %d: take the backup at another replica, or name another file",

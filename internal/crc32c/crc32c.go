@@ -18,3 +18,11 @@ const (
 // Update returns the checksum of a buffer that consists of b and the bytes before it. crc is the
 // checksum of those, or 0 if there are none.
 func Update(crc uint32, b []byte) uint32 { return update(crc, b, best) }
+
+// A Sum is the checksum of the bytes that were written to it.
+type Sum uint32
+
+func (s *Sum) Write(b []byte) (int, error) {
+	*s = Sum(Update(uint32(*s), b))
+	return len(b), nil
+}

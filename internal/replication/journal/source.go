@@ -182,7 +182,7 @@ func (s *Source) Entries(f func(first uint64, list []replication.Entry) error) e
 		return f(first, list)
 	}
 	if s.live == nil {
-		return backupReader{bufio.NewReader(s.from(s.dataAt + s.Snapshot.Bytes))}.entries(pass)
+		return backupReader{bufio.NewReader(s.from(s.dataAt + s.Snapshot.Bytes))}.entries(false, pass)
 	}
 	for older := s.live.older; len(older.spans) > 0; {
 		next = older.spans[0].first

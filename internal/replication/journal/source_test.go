@@ -44,7 +44,7 @@ func TestRestoreEndsAtAnyEntryOfTheBackup(t *testing.T) {
 	backup, _ := sampleBackup(t)
 	for until, want := range map[uint64]string{4: "cannot go back", 5: "", 6: "a", 7: "ab", 8: "ends at entry 7"} {
 		dir := t.TempDir()
-		if err := RestoreUntil(bytes.NewReader(backup), dir, "kv", 1, 1, until); err != nil {
+		if _, err := RestoreUntil(bytes.NewReader(backup), dir, "kv", 1, 1, until); err != nil {
 			if left, _ := os.ReadDir(dir); len(want) < 3 || !strings.Contains(err.Error(), want) || len(left) > 0 {
 				t.Errorf("until entry %d: %v; %v is left", until, err, left)
 			}
