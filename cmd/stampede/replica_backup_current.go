@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"stampede/internal/replication"
 	"stampede/internal/replication/journal"
 )
 
@@ -87,17 +88,25 @@ func pauseUnlessDone(ctx context.Context) error {
 	}
 }
 
-// checkNotOlder returns an error if path is a sound backup with committed entries that a fresh backup lacks.
-func checkNotOlder(ctx context.Context, fresh journal.Backup, path string) error {
+// checkReplaceable returns an error if path is a sound backup with committed entries that a fresh backup lacks. Those of
+// another history may go only if an operator has given them up: the fresh backup is of a service that runs, and has been
+// restored or overridden since.
+func checkReplaceable(ctx context.Context, path string, fresh journal.Backup, isRunning bool) error {
 	old, err := journal.OpenSource(path)
 	if err != nil { // It does not exist, or is no backup.
 		return nil
 	}
 	defer old.Close()
-	committed := max(old.Committed, old.Snapshot.Index)
-	if old.Lineage != fresh.Lineage || committed <= fresh.Last || old.Check(ctx) != nil {
+	isSameHistory := old.Lineage == fresh.Lineage
+	isIncluded := isSameHistory && max(old.Committed, old.Snapshot.Index) <= fresh.Last
+	isGivenUp := isRunning && old.Service == fresh.Service && replication.IsLaterRival(fresh.Lineage, old.Lineage)
+	switch {
+	case isIncluded || isGivenUp || old.Check(ctx) != nil:
 		return context.Cause(ctx)
+	case isSameHistory:
+		return fmt.Errorf("%s is kept, because it has %d entries, and this replica only %d: take the backup at another replica, or name another file",
+			path, old.Last, fresh.Last)
 	}
-	return fmt.Errorf("%s is kept, because it has %d entries, and this replica only %d: take the backup at another replica, or name another file",
-		path, old.Last, fresh.Last)
+	return fmt.Errorf("%s is kept, because it has history %016x of %q, and this replica has history %016x of %q: move it away, or name another file",
+		path, old.Lineage, old.Service, fresh.Lineage, fresh.Service)
 }

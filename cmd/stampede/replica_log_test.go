@@ -101,6 +101,37 @@ func TestLogOfARunningReplicaAndRestoreUntil(t *testing.T) {
 	count(t, d.openReplica(t, restored), "3")
 }
 
+func TestBackupReplacesAnotherHistoryOnlyAfterARestoreThatRuns(t *testing.T) {
+	d, dir := startDaemons(t, 1, daemon.ServerOptions{})[0], t.TempDir()
+	path := func(name string) string { return filepath.Join(dir, name) }
+	file := path("backup")
+	keeps := func(words ...string) {
+		t.Helper()
+		before, _ := os.ReadFile(file)
+		o := run(t, append([]string{"replica", "backup"}, words...)...)
+		if after, _ := os.ReadFile(file); o.status == 0 || !strings.Contains(o.stderr, "is kept") || !bytes.Equal(before, after) {
+			t.Errorf("%q: %+v", words, o)
+		}
+	}
+	r := d.openReplica(t, path("first"), 1)
+	count(t, r, "1")
+	r.Close()
+	succeeds(t, "replica", "backup", path("first"), file)
+
+	r = d.openReplica(t, path("empty"), 1) // The service bootstraps again, as after the loss of its disk.
+	count(t, r, "1")
+	keeps(path("empty"), file)
+	r.Close()
+
+	succeeds(t, "replica", "restore", file, path("restored"), "--id", "1", "--yes")
+	keeps(path("restored"), file)
+	r = d.openReplica(t, path("restored"))
+	count(t, r, "2")
+	keeps(path("restored"), file, "--stopped")
+	succeeds(t, "replica", "backup", path("restored"), file, "--socket", d.socket)
+	keeps(path("first"), file, "--stopped")
+}
+
 func TestBackupOfADirectoryMustBeCurrent(t *testing.T) {
 	testenv.NotShort(t)
 	ds, dir := startDaemons(t, 3, daemon.ServerOptions{}), t.TempDir()

@@ -87,6 +87,9 @@ func generation(lineage uint64) uint64 { return lineage >> 48 }
 // AreRivals reports whether two different lineages have the same origin, so that they are histories of one service.
 func AreRivals(a, b uint64) bool { return a != b && a&0xffff == b&0xffff }
 
+// IsLaterRival reports whether a and b are histories of one service, and a has had more restores and overrides than b.
+func IsLaterRival(a, b uint64) bool { return AreRivals(a, b) && generation(a) > generation(b) }
+
 // sumOf returns the checksum of a list of founders.
 func sumOf(ids []uint32) (sum uint64) {
 	for _, id := range ids {
