@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -78,6 +79,24 @@ func TestLogSaysWhatItLeavesOut(t *testing.T) {
 		if o.status != want.status || o.stdout != want.stdout || !strings.Contains(o.stderr, want.stderr) {
 			t.Errorf("%s: %+v", flags, o)
 		}
+	}
+}
+
+func TestLogNamesACompressedBackupOfAnArchive(t *testing.T) {
+	archive := filepath.Dir(backupOf(t, "first", "second"))
+	later, err := os.ReadFile(backupOf(t, "first", "second", "third", "fourth"))
+	testenv.Must(t, err)
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	w.Write(later)
+	testenv.Must(t, w.Close())
+	testenv.Must(t, os.WriteFile(filepath.Join(archive, "later.backup.gz"), packed.Bytes(), 0o600))
+	if o := run(t, "replica", "log", archive); o.status == 0 || !strings.Contains(o.stderr, "later.backup.gz: it is compressed with gzip") {
+		t.Errorf("%+v", o)
+	}
+	testenv.Must(t, os.WriteFile(filepath.Join(archive, "later.backup"), later, 0o600))
+	if o := run(t, "replica", "log", archive); o.status != 0 || !strings.Contains(o.stdout, "third") {
+		t.Errorf("with an unpacked copy: %+v", o)
 	}
 }
 

@@ -33,11 +33,29 @@ func appendedSummary(b *Backup) []byte {
 	return fmt.Appendf(nil, "service  %s\nhistory  %016x\nlast     %d\nThe backup is complete.\n", service, b.Lineage, b.Last)
 }
 
+// compressions are the usual programs that compress a backup, with the start of their output and the suffix of their files.
+var compressions = []struct{ program, magic, suffix string }{
+	{"gzip", "\x1f\x8b", ".gz"},
+	{"zstd", "\x28\xb5\x2f\xfd", ".zst"},
+	{"xz", "\xfd7zXZ\x00", ".xz"},
+	{"bzip2", "BZh", ".bz2"},
+}
+
+// unpackedName returns the name that a file has when it is not compressed.
+func unpackedName(name string) string {
+	for _, c := range compressions {
+		if unpacked, ok := strings.CutSuffix(name, c.suffix); ok {
+			return unpacked
+		}
+	}
+	return name
+}
+
 // notABackup returns the error for a file that begins with head instead of BackupMagic.
 func notABackup(head []byte) error {
-	for program, magic := range map[string]string{"gzip": "\x1f\x8b", "zstd": "\x28\xb5\x2f\xfd", "xz": "\xfd7zXZ\x00", "bzip2": "BZh"} {
-		if bytes.HasPrefix(head, []byte(magic)) {
-			return fmt.Errorf("it is compressed with %s, and must be unpacked first: use %[1]s -d", program)
+	for _, c := range compressions {
+		if bytes.HasPrefix(head, []byte(c.magic)) {
+			return fmt.Errorf("it is compressed with %s, and must be unpacked first: use %[1]s -d", c.program)
 		}
 	}
 	return errors.New("it is not a backup of a replicated service")

@@ -30,19 +30,24 @@ type Source struct {
 const BackupSuffix = ".backup"
 
 // ListArchive returns the paths of the backups in a directory. isArchive is false if path is no directory, if a replica has
-// a log there, or if it has only other files.
+// a log there, or if it has only other files. A compressed backup is listed unless it is also there unpacked, so that
+// OpenSource reports it, and its entries are not left out in silence.
 func ListArchive(path string) (backups []string, isArchive bool) {
 	files, err := os.ReadDir(path)
 	if err != nil {
 		return nil, false
 	}
 	hasOthers := false
+	listed := map[string]bool{} // by unpacked name, which ReadDir sorts before the compressed ones
 	for _, f := range files {
 		_, isLog := numbered(f.Name(), "log-")
+		unpacked := unpackedName(f.Name())
 		switch {
 		case isLog:
 			return nil, false
-		case strings.HasSuffix(f.Name(), BackupSuffix):
+		case listed[unpacked]:
+		case strings.HasSuffix(unpacked, BackupSuffix):
+			listed[unpacked] = true
 			backups = append(backups, filepath.Join(path, f.Name()))
 		case !f.IsDir() && !strings.HasPrefix(f.Name(), "."):
 			hasOthers = true
