@@ -26,7 +26,7 @@ func TestPortBackupWaitsOnlyForAReplicaThatAnswers(t *testing.T) {
 		}
 	}
 	backup := port.AppendData(port.AppendData(nil, []byte("data")), nil)
-	// closeAfter plays a replica of 0.9.0 whose client has paused: it closes the connection without a reason.
+	// closeAfter plays a replica that closes the connection without a reason.
 	closeAfter := func(bytes int) func(net.Conn) {
 		return func(c net.Conn) {
 			answerAfter(0, backup[:bytes])(c)

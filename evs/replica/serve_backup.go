@@ -17,8 +17,8 @@ var backupPauseTimeout = 10 * time.Minute
 const (
 	// backupReadTimeout is how long a backup waits for one read from the disk.
 	backupReadTimeout = 30 * time.Second
-	// backupStartDelay is the time after which a backup begins although the files are still being checked. Until then,
-	// the client can move to another replica. The program of Stampede 0.9.0 waits only 10 s for the first byte.
+	// backupStartDelay is the time after which a backup begins although the files are still being checked. That can
+	// take any time, and clients limit their wait for the first byte. Until then, the client can move to another replica.
 	backupStartDelay = 3 * time.Second
 )
 

@@ -111,7 +111,7 @@ func TestPortBackupBeginsWhileASlowDiskIsChecked(t *testing.T) {
 		began := time.Now()
 		backup := backupBuffer{begin: func() {
 			if waited := time.Since(began); waited >= 10*time.Second {
-				t.Errorf("the first byte comes after %v of simulated time, when older clients have given up", waited)
+				t.Errorf("the first byte comes after %v of simulated time", waited)
 			}
 		}}
 		testenv.Must(t, client.Backup(t.Context(), serveSlowBackups(t, r, 9*time.Second), &backup))

@@ -16,7 +16,6 @@ import (
 //
 // Until then, the history has confirmed nothing, and for other histories it does not run. Replicas join it as usual,
 // and learn of the vacancy from the log. No snapshot can hide it, because snapshots have only committed entries.
-// Release 0.19.0 takes it for an entry without effect.
 
 func (e *Entry) isVacancy() bool { return e.Kind == Voters && len(e.Body) == 0 }
 

@@ -86,20 +86,6 @@ func withWatchedReader(t *testing.T, f func(*testing.T, *client.Reader, *traffic
 	})
 }
 
-func TestReplicaWithoutBatchesIsRefused(t *testing.T) {
-	simulate(t, 1, func(t *testing.T, _ *service) {
-		r := newReader(t, client.Options{Dial: func(context.Context, string) (net.Conn, error) {
-			near, far := net.Pipe()
-			go io.Copy(io.Discard, far)
-			go far.Write(new(port.Welcome).Append(nil))
-			return near, nil
-		}})
-		if err := queryWithin(r, time.Hour, ""); err == nil || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "0.18.0") {
-			t.Errorf("the query ends with %v", err)
-		}
-	})
-}
-
 func TestQueriesShareRoundTripsAndFailAlone(t *testing.T) {
 	withWatchedReader(t, func(t *testing.T, r *client.Reader, seen *traffic) {
 		took := together(1000, func(i int) {

@@ -1,6 +1,7 @@
 package port
 
-// TakesBatches is a bit of Welcome.Last on a connection for queries. Clients refuse a replica that does not set it.
+// TakesBatches is a bit of Welcome.Last on a connection for queries. Clients of release 0.20.0 refuse a replica that
+// does not set it.
 const TakesBatches = 1
 
 // MaxBatchBytes is the maximum length of a batch without the type of its frame. The longest query just fits.
