@@ -56,16 +56,14 @@ func pcapngWithUnit(t *testing.T, resolution byte, ticks uint64) []byte {
 	return file
 }
 
-func TestDumpWarnsOnceOfInexactTimes(t *testing.T) {
+func TestDumpShowsExactTimesWithEachUnit(t *testing.T) {
 	const powerOfTwo = 0x80
 	for _, c := range []struct {
 		resolution byte
 		perSecond  uint64
 	}{{3, 1e3}, {9, 1e9}, {12, 1e12}, {powerOfTwo | 9, 1 << 9}, {powerOfTwo | 10, 1 << 10}, {powerOfTwo | 29, 1 << 29}, {powerOfTwo | 32, 1 << 32}} {
 		o := run(t, "dump", "--json", testenv.TempFile(t, "in", pcapngWithUnit(t, c.resolution, c.perSecond/8*7)))
-		isExact := strings.Contains(o.stdout, `:00.875Z"`)
-		warnings := strings.Count(o.stderr, "editcap")
-		if o.status != 0 || o.stdout == "" || isExact && warnings != 0 || !isExact && warnings != 1 {
+		if o.status != 0 || !strings.Contains(o.stdout, `:00.875Z"`) || o.stderr != "" {
 			t.Errorf("%d ticks per second: %+v", c.perSecond, o)
 		}
 	}

@@ -74,14 +74,14 @@ func TestExpansionIsLimited(t *testing.T) {
 
 // The lengths in a file cannot make the reader allocate much memory.
 func TestHugePacket(t *testing.T) {
-	const huge = "\x00\x00\x00\x70"
+	const huge = "\x00\x00\x00\x07" // 112 MiB; package pcapgo itself refuses more than 128
 	var old, next bytes.Buffer
 	testenv.Must(t, pcapgo.NewWriter(&old).WriteFileHeader(1<<31-1, layers.LinkTypeEthernet))
 	old.WriteString(strings.Repeat("\x00", 8) + huge + huge + "data")
 	w, err := pcapgo.NewNgWriter(&next, layers.LinkTypeEthernet)
 	testenv.Must(t, err)
 	testenv.Must(t, w.Flush())
-	next.WriteString("\x06\x00\x00\x00\x20\x00\x00\x70" + strings.Repeat("\x00", 12) + huge + huge + "data")
+	next.WriteString("\x06\x00\x00\x00\x20\x00\x00\x07" + strings.Repeat("\x00", 12) + huge + huge + "data")
 	for name, file := range map[string][]byte{"pcap": old.Bytes(), "pcapng": next.Bytes()} {
 		if _, problems, _ := readAll(t, append(file, make([]byte, 3*maxPacket)...)); len(problems) != 1 || !strings.Contains(problems[0].Error(), "limit of 16 MiB") {
 			t.Errorf("%s: %v", name, problems)
