@@ -1,8 +1,8 @@
 """The driver of a blocking Connection. Each caller does its own I/O, and nothing happens between calls.
 
 That suffices because a send leaves nothing behind, the daemon queues the events, and the protocol has no timers.
-A thread would take signals that the program has blocked, live on in a forked child under gevent, and cost a hand-over for
-each answer. Clients of services do have one, or a command whose replica fails would wait for the program's next call.
+A thread would take signals that the program has blocked, live on in a forked child under gevent, and cost a hand-over
+for each answer. Clients of services do have one, or a command whose replica fails would wait for the next call.
 
 Callers wait in three queues: for room, for answers, and for events. The first of each queue polls a socket, and the
 others sleep until they are first or have their answer. A caller holds the lock except while it polls or sleeps.
@@ -17,8 +17,8 @@ from __future__ import annotations
 import select
 import struct
 import threading
+import time
 from collections import OrderedDict
-from collections.abc import Callable
 from os import getpid
 from typing import Any, NamedTuple, Union
 
@@ -79,22 +79,50 @@ class DirectDriver:
             raise
         _exit.add(self)
 
-    def run(self, operation: Operation[None], timeout: float | None, shortcut: Callable[[], bool] = bool) -> None:
-        """Runs an operation, unless shortcut does its work without a wait, and returns true."""
+    def run(self, operation: Operation[None], timeout: float | None) -> None:
         self._check_caller()
         try:
             try:
                 self._lock.acquire()
-                if shortcut():
-                    self._lock.release()
-                else:
-                    self._drive(operation, operation, timeout)
+                self._drive(operation, operation, timeout)
             except BaseException:
                 self._leave(operation)
                 raise
         except BaseException:
             self._leave(operation)
             raise
+
+    def await_event(self, deadline: float) -> None:
+        """Like run for Groups.await_event. If no other caller receives, it takes a fraction of the time."""
+        groups, lock = self._groups, self._lock
+        if groups.pid != getpid() or lock._is_owned():
+            self._check_caller()
+        operation = groups.await_event()
+        try:
+            try:
+                lock.acquire()
+                if groups.decode() or self._receive_alone(operation, deadline):
+                    lock.release()
+                else:
+                    self._drive(operation, operation, deadline - time.monotonic())
+            except BaseException:
+                self._leave(operation)
+                raise
+        except BaseException:
+            self._leave(operation)
+            raise
+
+    def _receive_alone(self, call: _Call, deadline: float) -> bool:
+        """Polls and reads once, and reports whether the call is done. If it is not, the caller may remain queued."""
+        receivers = self._receivers
+        if receivers or not self._groups.expects_events():
+            return False
+        receivers[threading.get_ident()] = _Waiter(call, EVENT, None)
+        self._await_events(deadline)
+        if not self._groups.decode() or len(receivers) > 1 or self._closed:  # _drive resumes the others, or cleans up.
+            return False
+        receivers.clear()
+        return True
 
     def send(self, message: Outgoing, timeout: float | None) -> None:
         """Like run. If there is room, it takes a fraction of the time."""

@@ -7,9 +7,12 @@ class Error(Exception):
     temporary tells whether a new connection is worth a try: the daemon is absent, full or has ended, connecting has
     timed out, or the program was too slow. It is false if an operator has disconnected the program or denies it a
     right, and for the timeout of any other call.
+
+    sent is the number of messages that Connection.send_many has sent before the error.
     """
 
     temporary = False
+    sent = 0
 
 
 class ClosedError(Error):

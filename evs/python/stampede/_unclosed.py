@@ -11,6 +11,7 @@ from contextlib import suppress
 from . import _exit
 from ._drivers import CLOSE_TIMEOUT, LoopDriver, Protocol, deadline_after, log, remaining, warn_unclosed
 from ._errors import ClosedError, Error
+from ._stream import Stream
 from ._threads import start_thread
 
 
@@ -74,9 +75,9 @@ class ClientDriver(LoopDriver):
         self._protocol.wake = self._protocol.unwatch = lambda: None
         self._has_left_loop = True
 
-    def _advance(self) -> None:
+    def _advance(self, readable: Stream | None = None) -> None:
         if not self._has_left_loop:  # A callback may have been scheduled before.
-            super()._advance()
+            super()._advance(readable)
 
 
 class _AtExit:

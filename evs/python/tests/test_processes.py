@@ -116,7 +116,9 @@ print(signal.sigwait([signal.SIGTERM]) == signal.SIGTERM)"""
 import gc, sys, stampede
 gc.collect()
 gc.disable()
-stampede.Connection(timeout=None).close()
+with stampede.Connection(timeout=None) as connection:
+    connection._groups.cycle = connection._groups
+del connection
 sys.setprofile(lambda frame, event, _: event == "call" and print(frame))
 print(gc.collect() > 0)
 sys.setprofile(None)"""
@@ -139,6 +141,11 @@ sys.setprofile(None)"""
         succeeded = self.close_everywhere(create, lambda c: c.send("g", b"sent"))
         self.witness.send("g", b"end")
         self.assertEqual(list(iter(lambda: self.witness.receive(LONG).data, b"end")), [b"sent"] * succeeded)
+        pair = [("g", b"first"), ("g", b"second")]
+        succeeded = self.close_everywhere(create, lambda c: c.send_many(pair), STEP)
+        self.witness.send("g", b"end")
+        received = list(iter(lambda: self.witness.receive(LONG).data, b"end"))
+        self.assertEqual(received, [b"first", b"second"] * succeeded)
         for call in stampede.Connection.flush, stampede.Connection.receive:
             self.close_everywhere(create, call, STEP)
         self.close_everywhere(create, stampede.Connection.close, STEP, allowed=())

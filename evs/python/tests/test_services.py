@@ -256,7 +256,7 @@ class Programs(WithService):
             attempt(reader.query, b"interrupted")
             self.assertTrue(reader.query(b"next").data.endswith(b" next"))
         count = int(client.call(b"").split()[0])
-        self.assertEqual(client._commands._submitted_bytes(), 100 * (count - 1))
+        self.assertEqual(client._commands._answered_bytes, 100 * (count - 1))
         for attempt in interruptions():
             if follower.position.event == count:
                 count = int(client.call(b"").split()[0])
