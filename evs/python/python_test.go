@@ -99,7 +99,16 @@ func TestPython(t *testing.T) {
 	}
 }
 
-// pip installs the package with its types, and needs no index for that.
+// The linters accept some syntax that the oldest supported interpreter refuses.
+func TestOldestPythonImports(t *testing.T) {
+	t.Parallel()
+	if exec.Command("python3.9", "-c", "import ssl").Run() != nil {
+		t.Skip("needs python3.9, with its module ssl") // Few machines have it, so CI does not require it.
+	}
+	run(t, "..", "python3.9", "-W", "error", "-c", "import stampede")
+}
+
+// pip installs the package with its types and its licence, and needs no index for that.
 func TestPipInstalls(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
@@ -108,12 +117,19 @@ func TestPipInstalls(t *testing.T) {
 		if exec.Command(python, "-c", "import setuptools, wheel, pip; assert int(setuptools.__version__.split('.')[0]) >= 61").Run() != nil {
 			continue
 		}
-		source, target := t.TempDir(), t.TempDir()
+		clone, target := t.TempDir(), t.TempDir()
+		source := filepath.Join(clone, "evs/python")
 		testenv.Must(t, os.CopyFS(source, os.DirFS("."))) // pip writes into the source directory
+		licence, err := os.ReadFile("../../LICENSE")
+		testenv.Must(t, err)
+		testenv.Must(t, os.WriteFile(filepath.Join(clone, "LICENSE"), licence, 0o666))
 		run(t, "", python, "-m", "pip", "install", "--no-index", "--no-build-isolation", "--no-cache-dir", "--no-compile", "--target", target, source)
 		run(t, target, python, "-c", "import sys, stampede.aio; assert stampede.__file__.startswith(sys.argv[1])", target)
-		_, err := os.Stat(filepath.Join(target, "stampede/py.typed"))
+		_, err = os.Stat(filepath.Join(target, "stampede/py.typed"))
 		testenv.Must(t, err)
+		run(t, target, python, "-c", `import importlib.metadata, sys
+texts = [file.read_text() for file in importlib.metadata.files("stampede") if file.name == "LICENSE"]
+assert texts == [sys.argv[1]], "the wheel lacks the licence"`, string(licence))
 		return
 	}
 	testenv.Skip(t, "needs the Python modules pip, wheel and setuptools 61 or later")
