@@ -17,7 +17,7 @@ type freshness struct {
 	timeout   atomic.Int64 // failure timeout in force, in ns
 	wanted    atomic.Int64 // argument of the last call of SetFailureTimeout, in ns
 	confirmed atomic.Int64 // time (ns) of the last step at which the configuration was not in doubt; 0 before Start
-	resting   atomic.Bool  // whether the processor sent rare heartbeats at the last step
+	restBias  atomic.Int64 // what the processor's rest at the last step adds to the limit, in ns; see restBias
 	outdated  atomic.Bool  // whether the configuration that programs see has ended, and the next one waits behind a message that is decompressed
 
 	// The loop owns these.
@@ -28,14 +28,20 @@ type freshness struct {
 
 func (f *freshness) failureTimeout() time.Duration { return time.Duration(f.timeout.Load()) }
 
-// limit returns how long after a step the others cannot have excluded this processor, in ns. They count from its last
-// heartbeat.
-func (f *freshness) limit() int64 {
-	timeout := f.timeout.Load()
-	if f.resting.Load() {
-		return timeout - timeout/8
+// limit returns how long after a step the others cannot have excluded this processor, in ns.
+func (f *freshness) limit() int64 { return f.timeout.Load() + f.restBias.Load() }
+
+// restBias returns what a rest adds to the failure timeout, in ns. Other members count from the last heartbeat, which may
+// be an eighth of the timeout before the step. Without them, the time until the next Beacon is sleep, and no stall.
+func restBias(c *core.Core, timeout time.Duration) int64 {
+	switch {
+	case !c.Rests():
+		return 0
+	case len(c.MemberAddresses()) > 0:
+		return -int64(timeout / 8)
 	}
-	return timeout
+	_, beacon := core.DefaultIntervals(timeout)
+	return int64(beacon)
 }
 
 // isStale reports whether the last step at which the members were not in doubt is longer ago than the limit, or
@@ -52,8 +58,8 @@ func (f *freshness) noteStep(now int64, c *core.Core) {
 		f.doubtUntil = now + 2*f.timeout.Load()
 		f.stalled = true
 	}
-	if rests := c.Rests(); rests != f.resting.Load() {
-		f.resting.Store(rests)
+	if bias := restBias(c, f.failureTimeout()); bias != f.restBias.Load() {
+		f.restBias.Store(bias)
 	}
 	if f.stepped = now; now >= f.doubtUntil && !c.ExcusesSilence(now) {
 		f.confirmed.Store(now)

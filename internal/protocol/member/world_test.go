@@ -46,6 +46,7 @@ type world struct {
 	// Of processors that start:
 	sealed          bool // they seal their datagrams
 	unicast         bool
+	awake           bool  // FixedIntervals
 	detect          int64 // FailureTimeout
 	version         uint8 // MaxVersion
 	initial         []wire.ProcessorID
@@ -95,6 +96,7 @@ func (w *world) start(is ...int) {
 			Self: wire.Member{ID: wire.ProcessorID(i + 1), Incarnation: w.lastIncarnation}, Cluster: 3, Expect: w.initial, StartTogether: len(w.initial) > 0,
 			Datagram: 1000 + 10*i, MaxMessage: 1 << 16, Window: uint32(100 + i), History: uint32(1000 - i),
 			Addresses: []netip.AddrPort{address(i)}, Unicast: w.unicast, Seeds: []netip.AddrPort{address(0)}, FailureTimeout: w.detect, MaxVersion: w.version,
+			FixedIntervals: w.awake,
 		})
 	}
 }
