@@ -231,3 +231,20 @@ func TestOnlyMessagesThatComeSinglyAreSentByTheirSender(t *testing.T) {
 		}
 	})
 }
+
+func TestLoneMessagesNeedNoGap(t *testing.T) {
+	for _, isLone := range []bool{false, true} {
+		var s spacing
+		for number := uint64(1); number < sparseStreak; number++ {
+			if s.noteFirst(0, number, isLone) {
+				t.Errorf("message %d comes singly already", number)
+			}
+		}
+		if got := s.noteFirst(0, sparseStreak, isLone); got != isLone {
+			t.Errorf("lone %v: got %v", isLone, got)
+		}
+		if s.noteFirst(0, sparseStreak+2, isLone) {
+			t.Error("a message that has found the queue in use did not end the streak")
+		}
+	}
+}

@@ -17,9 +17,10 @@ type spacing struct {
 	streak int
 }
 
-// noteFirst notes a message that has found the send queue empty, and reports whether messages come singly.
-func (s *spacing) noteFirst(now int64, number uint64) (sparse bool) {
-	if number == s.number+1 && now-s.at >= sparseGap {
+// noteFirst notes a message that has found the send queue empty, and reports whether messages come singly. If its sender
+// knows that it is lone, the gap does not matter.
+func (s *spacing) noteFirst(now int64, number uint64, isLone bool) (sparse bool) {
+	if number == s.number+1 && (isLone || now-s.at >= sparseGap) {
 		s.streak = min(s.streak+1, sparseStreak)
 	} else {
 		s.streak = 0
