@@ -30,9 +30,14 @@ func (s *stopTimer) run(failureTimeout time.Duration, done chan struct{}) {
 	}
 }
 
-// postpone keeps the timer from waking threads while passes run anyway.
-func (s *stopTimer) postpone(failureTimeout time.Duration) {
+// postpone keeps the timer from waking threads while passes run anyway. A processor that rests without other members
+// runs less often, but nobody can exclude it.
+func (s *stopTimer) postpone(failureTimeout time.Duration, restsAlone bool) {
+	period := failureTimeout / 4
+	if restsAlone {
+		period = failureTimeout
+	}
 	if ticker := s.ticker.Load(); ticker != nil {
-		ticker.Reset(failureTimeout / 4)
+		ticker.Reset(period)
 	}
 }
