@@ -4,7 +4,7 @@ import { addAbortListener } from 'node:events';
 import { isAnyArrayBuffer } from 'node:util/types';
 import { closedError, StampedeError } from './errors.js';
 import { Inbox } from './inbox.js';
-import { decodeGroups, encodeDestination, encodeGroups, encodeHello, encodeMessage, encodeRequest, FLUSH, JOIN, LEAVE } from './records.js';
+import { decodeGroups, encodeDestination, encodeGroups, FLUSH, helloRequest, JOIN, LEAVE, messageRequest } from './records.js';
 import { Requests } from './requests.js';
 import { findDaemon } from './socket.js';
 import { abortable } from './waiting.js';
@@ -16,7 +16,7 @@ const MAX_DESTINATIONS = 1024;
 export async function connect(options = {}) {
   const { path, name = 'node', groupChanges = false, queueBytes = 0, signal } =
     typeof options === 'object' ? options : { path: options };
-  const hello = encodeHello(name, groupChanges, queueBytes);
+  const hello = helloRequest(name, groupChanges, queueBytes);
   const requests = new Requests(), inbox = new Inbox();
 
   async function handshake() {
@@ -105,7 +105,7 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   }
 
   /**
-   * Returns the next event, or a promise if it must wait. The promise would cost more than decoding the event.
+   * Returns the next event. Only a call that must wait gets a promise, which costs more than decoding an event.
    * @param {typeof isWanted} wants
    * @param {Abortable} [options]
    * @returns {any}
@@ -133,7 +133,7 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
     if (typeof options === 'string') throw new TypeError('several groups must be in an array');
     const encoded = encodeGroups(groups, maxGroups);
     const names = decodeGroups(encoded);
-    requests.ask(encodeRequest(op, encoded), (/** @type {Answer} */ answer) => {
+    requests.ask({ op, groups: encoded }, (/** @type {Answer} */ answer) => {
       if (op === LEAVE) noteLeave(names, answer.number);
       resolve(undefined);
     }, reject);
@@ -166,11 +166,11 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
     leave: (groups, options) => changeGroups(LEAVE, groups, options),
     send: (groups, data, options) => abortable(options?.signal, (resolve, reject) => {
       if (typeof options === 'string') throw new TypeError(`the options must be an object, like { guarantee: 'safe' }`);
-      const payload = bytesOf(data);
-      if (payload.length > maxMessage) throw new RangeError(`the message is longer than max-message, ${maxMessage} bytes`);
-      return requests.ask(encodeMessage(destinationOf(groups), payload, options?.guarantee ?? 'agreed'), resolve, reject);
+      const body = typeof data === 'string' ? data : bytesOf(data);
+      const request = messageRequest(destinationOf(groups), body, options?.guarantee ?? 'agreed', maxMessage);
+      return requests.ask(request, resolve, reject);
     }),
-    flush: (options) => abortable(options?.signal, (resolve, reject) => requests.ask(encodeRequest(FLUSH), resolve, reject)),
+    flush: (options) => abortable(options?.signal, (resolve, reject) => requests.ask({ op: FLUSH }, resolve, reject)),
     receive: (options) => Promise.resolve(take(isWantedMessage, options)),
     close: (options) => (closed ??= close(options?.signal)),
   };

@@ -57,7 +57,7 @@ export class Inbox {
     /** @type {Promise<Answer>} */
     const attached = new Promise((resolve) => void (this.#onAttached = resolve));
     await this.#socket.dial(path);
-    this.#socket.write(encodeRequest(ATTACH, undefined, ticket));
+    this.#socket.write(encodeRequest({ op: ATTACH, body: ticket }));
     const answer = await Promise.race([attached, this.ended]);
     if (answer instanceof Answer && answer.status === 0) return;
     // Even a denial is temporary here: the ticket may have expired, or be that of a daemon that has ended since.

@@ -67,52 +67,72 @@ export class Splitter {
 }
 
 /**
- * Returns a request without its id.
- * @param {number} op
- * @param {Uint8Array} groups the result of encodeGroups
- * @param {Uint8Array} body
+ * @typedef {object} Request
+ * @property {number} op
+ * @property {Uint8Array} [groups] the result of encodeGroups
+ * @property {Uint8Array | string} [body]
+ * @property {number} [bodyBytes] is needed if the body is a string
+ * @property {number} [flags]
+ * @property {number} [guarantee]
  */
-export function encodeRequest(op, groups = NOTHING, body = NOTHING, flags = 0) {
-  const length = 16 + groups.length + body.length, record = Buffer.allocUnsafe(padded(length));
-  record.writeDoubleLE(0, record.length - 8); // the padding
-  record.writeUInt32LE(length, 0);
-  record.writeUInt32LE(op | flags << 8, 4);
-  record.writeUInt32LE(groups.length / GROUP_BYTES, 12);
-  record.set(groups, 16);
-  record.set(body, 16 + groups.length);
-  return record;
-}
 
-/** @param {Buffer} request */
-export function opOf(request) {
-  return request[4];
-}
-
-/** @param {Buffer} request */
-export function getsAnswer(request) {
-  return opOf(request) !== MCAST || (request[5] & CONFIRM) !== 0;
+/**
+ * Returns the bytes that a request takes, with its padding.
+ * @param {Request} request
+ */
+export function sizeOf({ groups = NOTHING, body = NOTHING, bodyBytes = body.length }) {
+  return padded(16 + groups.length + bodyBytes);
 }
 
 /**
- * @param {Buffer} request
- * @param {number} id
+ * Writes a request into a buffer, and returns that.
+ * @param {Request} request
  */
-export function setID(request, id) {
-  request.writeUInt32LE(id, 8);
+export function encodeRequest(request, id = 0, buffer = Buffer.allocUnsafe(sizeOf(request)), at = 0) {
+  const { op, groups = NOTHING, body = NOTHING, bodyBytes = body.length, flags = 0, guarantee = 0 } = request;
+  const length = 16 + groups.length + bodyBytes;
+  putWord(buffer, at, length);
+  putWord(buffer, at + 4, op | flags << 8 | guarantee << 16);
+  putWord(buffer, at + 8, id);
+  putWord(buffer, at + 12, groups.length / GROUP_BYTES);
+  buffer.set(groups, at + 16);
+  if (typeof body === 'string') buffer.write(body, at + 16 + groups.length, bodyBytes);
+  else buffer.set(body, at + 16 + groups.length);
+  for (let i = length; i < padded(length); i++) buffer[at + i] = 0;
+  return buffer;
+}
+
+/**
+ * Does what writeUInt32LE does, without its checks, which take longer than the write.
+ * @param {Buffer} buffer
+ * @param {number} at
+ * @param {number} word
+ */
+function putWord(buffer, at, word) {
+  buffer[at] = word;
+  buffer[at + 1] = word >>> 8;
+  buffer[at + 2] = word >>> 16;
+  buffer[at + 3] = word >>> 24;
+}
+
+/** @param {Request} request */
+export function getsAnswer({ op, flags = 0 }) {
+  return op !== MCAST || (flags & CONFIRM) !== 0;
 }
 
 /**
  * @param {string} name
  * @param {boolean} groupChanges
  * @param {number} queueBytes
+ * @returns {Request}
  */
-export function encodeHello(name, groupChanges, queueBytes) {
+export function helloRequest(name, groupChanges, queueBytes) {
   if (!Number.isSafeInteger(queueBytes) || queueBytes < 0) throw new RangeError(`queueBytes cannot be ${queueBytes}`);
   const body = Buffer.alloc(16 + NAME_BYTES);
   body.write('STPD\x01\0\x01\0'); // versions 1 to 1
   body.writeBigUInt64LE(BigInt(queueBytes), 8);
   const length = 16 + body.write(name, 16);
-  return encodeRequest(HELLO, NOTHING, body.subarray(0, length), WANTS_ATTACH | (groupChanges ? GROUP_CHANGES : 0));
+  return { op: HELLO, body: body.subarray(0, length), flags: WANTS_ATTACH | (groupChanges ? GROUP_CHANGES : 0) };
 }
 
 /**
@@ -135,15 +155,17 @@ export function encodeDestination(names, maxGroups) {
 
 /**
  * @param {Destination} destination
- * @param {Uint8Array} payload
+ * @param {Uint8Array | string} body
  * @param {Guarantee} guarantee
+ * @param {number} maxMessage
+ * @returns {Request}
  */
-export function encodeMessage({ groups, flags }, payload, guarantee) {
+export function messageRequest({ groups, flags }, body, guarantee, maxMessage) {
+  const bodyBytes = typeof body === 'string' ? Buffer.byteLength(body) : body.length;
+  if (bodyBytes > maxMessage) throw new RangeError(`the message is longer than max-message, ${maxMessage} bytes`);
   const code = GUARANTEES.indexOf(guarantee);
   if (code < 0) throw new RangeError(`there is no guarantee ${guarantee}: use one of ${GUARANTEES.join(', ')}`);
-  const record = encodeRequest(MCAST, groups, payload, flags);
-  record[6] = code;
-  return record;
+  return { op: MCAST, groups, body, bodyBytes, flags, guarantee: code };
 }
 
 /**
@@ -163,9 +185,9 @@ export function encodeGroups(groups, maxGroups) {
 }
 
 /** @param {Buffer} encoded */
-export function decodeGroups(encoded) {
+export function decodeGroups(encoded, from = 0, to = encoded.length) {
   const names = [];
-  for (let at = 0; at < encoded.length; at += GROUP_BYTES) {
+  for (let at = from; at < to; at += GROUP_BYTES) {
     let end = at + GROUP_BYTES;
     while (end > at && encoded[end - 1] === 0) end--;
     names.push(encoded.toString('utf8', at, end));
@@ -241,7 +263,7 @@ export class EventDecoder {
   #message(record) {
     const start = 32 + GROUP_BYTES * record.readUInt16LE(30), guarantee = GUARANTEES[record[6]];
     if (start > record.length || !guarantee) throw new RangeError('a message has a wrong header');
-    if (!(record[5] & SAME_GROUPS)) this.#groups = Object.freeze(decodeGroups(record.subarray(32, start)));
+    if (!(record[5] & SAME_GROUPS)) this.#groups = Object.freeze(decodeGroups(record, 32, start));
     const low = record.readInt32LE(16), high = record.readInt32LE(20);
     if (low !== this.#incarnation.low || high !== this.#incarnation.high) {
       this.#incarnation = { low, high, text: decimal(record, 16) };

@@ -1,7 +1,8 @@
+/** @import { Request } from './records.js' */
 import { setImmediate } from 'node:timers';
 import { setImmediate as nextImmediate } from 'node:timers/promises';
 import { closedError, errorOf, StampedeError } from './errors.js';
-import { Answer, BYE, FLUSH, getsAnswer, HELLO, LEAVE, MCAST, opOf, setID } from './records.js';
+import { Answer, BYE, encodeRequest, FLUSH, getsAnswer, HELLO, LEAVE, MCAST, sizeOf } from './records.js';
 import { RecordSocket } from './socket.js';
 import { Queue } from './waiting.js';
 
@@ -11,9 +12,16 @@ const CLOSE_SECONDS = 10;
 /** Linux takes a write of this size to a Unix socket wholly or not at all. */
 const BATCH_BYTES = 32 << 10;
 
+/** A longer chunk is not kept for reuse. This is twice the default of max-message. */
+const MAX_KEPT_BYTES = 2 << 20;
+
 /**
  * @typedef {object} Call
- * @property {Buffer} record
+ * @property {number} op
+ * @property {boolean} getsAnswer
+ * @property {Buffer} chunk holds the record, from start to end
+ * @property {number} start
+ * @property {number} end
  * @property {number} serial counts the calls
  * @property {(answer: any) => void} resolve gets the answer only for a hello or a leave
  * @property {(error: Error) => void} reject
@@ -47,7 +55,9 @@ export class Requests {
   #unanswered = new Queue();
   /** @type {Call[]} the calls of the write that is under way or has failed */
   #batch = [];
-  #batchBytes = Buffer.allocUnsafeSlow(BATCH_BYTES); // It is reused, because only one write is under way at a time.
+  // Records are encoded one after another into a chunk, so that a batch needs no further copy.
+  #chunk = Buffer.alloc(0);
+  #used = 0; // bytes of the chunk
   #awaitsTurn = false; // whether a write has ended in this turn of the event loop
   #closing = false;
   /** @type {StampedeError | undefined} why new calls fail */
@@ -71,27 +81,51 @@ export class Requests {
   }
 
   /**
-   * Queues a request, and returns a function that withdraws it unless its write has begun.
-   * @param {Buffer} record
+   * Queues a copy of a request, and returns a function that withdraws it unless its write has begun.
+   * @param {Request} request
    * @param {Call['resolve']} resolve
    * @param {Call['reject']} reject
    */
-  ask(record, resolve, reject) {
+  ask(request, resolve, reject) {
     if (this.#closing) throw closedError();
     if (this.#refusal) throw this.#refusal;
-    const place = this.#unwritten.push({ record, serial: ++this.#serial, resolve, reject });
+    const size = sizeOf(request), { chunk, start } = this.#reserve(size), serial = ++this.#serial;
+    const call = { op: request.op, getsAnswer: getsAnswer(request), chunk, start, end: start + size, serial, resolve, reject };
+    encodeRequest(request, idOf(call), chunk, start);
+    const place = this.#unwritten.push(call);
     this.#write();
     return () => this.#unwritten.remove(place);
+  }
+
+  /**
+   * Returns the place for a record. Awaited sends reuse one chunk, because fresh memory costs more than the copy.
+   * @param {number} size
+   */
+  #reserve(size) {
+    if (size > MAX_KEPT_BYTES) return { chunk: Buffer.allocUnsafeSlow(size), start: 0 };
+    if (this.#isAllWritten) this.#used = 0;
+    if (this.#used + size > this.#chunk.length) {
+      this.#chunk = Buffer.allocUnsafeSlow(Math.max(size, BATCH_BYTES));
+      this.#used = 0;
+    }
+    const start = this.#used;
+    this.#used += size;
+    return { chunk: this.#chunk, start };
+  }
+
+  get #isAllWritten() {
+    return !this.#unwritten.first && this.#batch.length === 0;
   }
 
   #write() {
     if (this.#awaitsTurn) return;
     while (this.#batch.length === 0 && this.socket.writable) {
-      if (!this.#unwritten.first) {
+      const { first } = this.#unwritten;
+      if (!first) {
         if (this.#closing) this.socket.end(); // The daemon answers with the bye.
         return;
       }
-      this.socket.write(this.#takeBatch());
+      this.socket.write(this.#takeBatch(first));
     }
   }
 
@@ -100,29 +134,25 @@ export class Requests {
     this.#write();
   };
 
-  /** Moves the calls for one write from the queue to the batch, and returns their bytes. */
-  #takeBatch() {
-    let bytes = 0;
-    for (let call; (call = this.#unwritten.first);) {
-      bytes += call.record.length;
-      if (bytes > BATCH_BYTES && this.#batch.length > 0) break;
+  /**
+   * Moves calls from the queue to the batch while their records are adjacent and fit, and returns those bytes.
+   * @param {Call} first
+   */
+  #takeBatch({ chunk, start }) {
+    let end = start;
+    for (let call; (call = this.#unwritten.first) && call.chunk === chunk && call.start === end;) {
+      if (call.end - start > BATCH_BYTES && this.#batch.length > 0) break;
       this.#unwritten.shift();
-      if (getsAnswer(call.record)) this.#unanswered.push(call);
-      setID(call.record, idOf(call));
+      if (call.getsAnswer) this.#unanswered.push(call);
       this.#batch.push(call);
+      end = call.end;
     }
-    if (this.#batch.length === 1) return this.#batch[0].record;
-    let end = 0;
-    for (const { record } of this.#batch) {
-      this.#batchBytes.set(record, end);
-      end += record.length;
-    }
-    return this.#batchBytes.subarray(0, end);
+    return chunk.subarray(start, end);
   }
 
   #onWritten() {
     for (const call of this.#batch) {
-      if (getsAnswer(call.record)) continue;
+      if (call.getsAnswer) continue;
       this.#unconfirmed++;
       this.#succeeded = call.serial;
       call.resolve(undefined);
@@ -161,7 +191,7 @@ export class Requests {
       this.abort(errorOf(answer));
       return;
     }
-    const call = this.#unanswered.removeFirst((call) => idOf(call) === answer.id && opOf(call.record) === answer.op);
+    const call = this.#unanswered.removeFirst((call) => idOf(call) === answer.id && call.op === answer.op);
     if (!call) return;
     if (answer.status !== 0) {
       call.reject(this.#errorForCalls(errorOf(answer)));
@@ -210,7 +240,7 @@ export class Requests {
   /** Lets the calls finish, and waits for the bye. It rejects if messages of successful sends may be lost. */
   async close() {
     this.#closing = true;
-    const isIdle = !this.#unanswered.first && !this.#unwritten.first && this.#batch.length === 0;
+    const isIdle = this.#isAllWritten && !this.#unanswered.first;
     if (isIdle && this.#isAllConfirmed) this.abort(closedError());
     this.#write();
     // Seconds are counted, so that the time in which this program is busy does not pass for the daemon's silence.

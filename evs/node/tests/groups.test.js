@@ -45,6 +45,15 @@ test('send copies the bytes of any view, and the list of groups', async (t) => {
   assert.deepEqual((await c.receive()).groups, ['g', 'h']);
 });
 
+test('a string is sent and limited in UTF-8', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  for (const data of ['ö'.repeat(c.maxMessage / 2), '', 'a€😀', 'half \ud83d']) {
+    await c.send('g', data);
+    assert.ok((await c.receive()).data.equals(Buffer.from(data)));
+  }
+  await assert.rejects(c.send('g', 'ö'.repeat(c.maxMessage / 2 + 1)), RangeError);
+});
+
 test('wrong arguments leave the connection usable', async (t) => {
   const { join, send, receive, maxMessage, close } = await (await startDaemon(t)).connect();
   await assert.rejects(send('g', Buffer.alloc(maxMessage + 1)), RangeError);

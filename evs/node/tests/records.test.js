@@ -17,7 +17,7 @@ function split(stream, step, onRecord) {
 
 test('records stay whole however they are read, with linear memory', () => {
   const bodies = [0, 1, 65_496, 7, 65_520, 1 << 20, 60_000, 3, 60_000, 65_521].map((size, i) => Buffer.alloc(size, i));
-  const stream = Buffer.concat(bodies.map((body) => encodeRequest(1, undefined, body)));
+  const stream = Buffer.concat(bodies.map((body) => encodeRequest({ op: 1, body })));
   for (const step of [7, 4096, 65_536, Infinity]) {
     const found = [];
     const allocated = split(stream, step, (record) => found.push(record.subarray(16)));

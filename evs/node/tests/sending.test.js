@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { encodeRequest } from '../records.js';
 import { answer, background, connectToMock, eventually, freeze, startDaemon, text } from './support.js';
 
-const BYE = 255, DENIED = 8;
+const MCAST = 4, BYE = 255, AGREED = 2, DENIED = 8;
 
 test('a send waits only for the kernel, and outlasts its process', async (t) => {
   const daemon = await startDaemon(t), reader = await daemon.connect();
@@ -46,8 +47,31 @@ test('a burst shares writes, and needs only one turn of the event loop', async (
   assert.equal(sent, 1000);
 });
 
+test('sends that are withdrawn from a burst leave the others whole', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  const controller = new AbortController(), { signal } = controller;
+  const sends = Array.from({ length: 600 }, (_, i) => c.send('g', String(i).padEnd(i), i % 3 === 1 ? { signal } : {}));
+  controller.abort();
+  for (const [i, { status }] of (await Promise.allSettled(sends)).entries()) {
+    assert.equal(status, i % 3 === 1 ? 'rejected' : 'fulfilled');
+    if (status === 'fulfilled') assert.equal(await text(c), String(i).padEnd(i));
+  }
+});
+
+test('messages of many MiB keep their places among short ones', async (t) => {
+  const chunks = [], sizes = [100, 3 << 20, 100, 100, 3 << 20, 1 << 20, 100];
+  const c = await connectToMock(t, (socket) => socket.on('data', (chunk) => chunks.push(chunk)));
+  const bodies = sizes.map((size, i) => Buffer.alloc(size, i));
+  await Promise.all(bodies.map((body) => c.send([], body)));
+  const want = Buffer.concat(bodies.map((body, i) => encodeRequest({ op: MCAST, guarantee: AGREED, body }, 2 + i)));
+  await eventually(() => Buffer.concat(chunks).length >= want.length);
+  assert.ok(Buffer.concat(chunks).equals(want));
+});
+
 test('a full socket holds sends back, and a stop delivers exactly the successful ones', async (t) => {
   const daemon = await startDaemon(t), c = await daemon.connect();
+  await c.send('h', Buffer.alloc(c.maxMessage)); // The client keeps that memory, but must not write so much at once.
+  await c.flush();
   await freeze(daemon);
   let succeeded = 0;
   const sends = Array.from({ length: 3000 }, (_, i) => c.send('g', String(i).padEnd(1000)).then(() => succeeded++));

@@ -117,7 +117,7 @@ export function answer(op, { status = 0, id = 0, number = 0, body = Buffer.alloc
 /** Returns a connection to a mock that welcomes it, and then passes the request socket to onRequests. */
 export async function connectToMock(t, onRequests) {
   const body = Buffer.alloc(32);
-  body.writeUInt32LE(1 << 20, 16); // max_message
+  body.writeUInt32LE(4 << 20, 16); // max_message
   body.writeUInt32LE(8, 20); // max_groups
   const ATTACH = 9;
   const connection = await connect(await mock(t, (socket) => socket.once('data', (request) => {
