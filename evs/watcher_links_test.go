@@ -146,6 +146,7 @@ func TestFailedLinkIsReported(t *testing.T) {
 }
 
 func TestLinkComesLateAndMoves(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
 		h.setLinks(3, netip.AddrPort{}, hubAddress(3, 2))
@@ -254,6 +255,7 @@ func TestWrongLinks(t *testing.T) {
 
 // A link that fails again during its hold-down time, or soon after it, is reported again.
 func TestLastWordOnALinkIsTrue(t *testing.T) {
+	testenv.NotShort(t)
 	t.Parallel()
 	for _, works := range some(5*time.Second, 15*time.Second) {
 		onLinkedHub(t, func(t *testing.T, h *linkedHub) {
