@@ -4,7 +4,8 @@ import { addAbortListener } from 'node:events';
 import { isAnyArrayBuffer } from 'node:util/types';
 import { closedError, StampedeError } from './errors.js';
 import { Inbox } from './inbox.js';
-import { decodeGroups, encodeDestination, encodeGroups, FLUSH, helloRequest, JOIN, LEAVE, messageRequest } from './records.js';
+import { EventIterator } from './iterator.js';
+import { decodeGroups, encodeDestination, encodeGroups, FLUSH, helloRequest, JOIN, LEAVE, messageRequest, repeating } from './records.js';
 import { Requests } from './requests.js';
 import { findDaemon } from './socket.js';
 import { abortable } from './waiting.js';
@@ -57,6 +58,8 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   const leftAt = new Map();
   /** @type {Map<string, Destination>} the encodings of groups that were sent to */
   const destinations = new Map();
+  /** @type {Destination | undefined} that of the last message that the daemon will get, if that is certain */
+  let listed;
   /** @type {Promise<void> | undefined} */
   let closed;
 
@@ -144,13 +147,7 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   });
 
   /** @param {Abortable} [options] */
-  async function* events(options) {
-    try {
-      while (true) yield take(isWanted, options);
-    } catch (error) {
-      if (!closed) throw error;
-    }
-  }
+  const events = (options) => new EventIterator(() => take(isWanted, options), () => closed !== undefined);
 
   /** @param {AbortSignal} [signal] */
   async function close(signal) {
@@ -167,8 +164,12 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
     send: (groups, data, options) => abortable(options?.signal, (resolve, reject) => {
       if (typeof options === 'string') throw new TypeError(`the options must be an object, like { guarantee: 'safe' }`);
       const body = typeof data === 'string' ? data : bytesOf(data);
-      const request = messageRequest(destinationOf(groups), body, options?.guarantee ?? 'agreed', maxMessage);
-      return requests.ask(request, resolve, reject);
+      const destination = destinationOf(groups), isListed = destination === listed;
+      const guarantee = options?.guarantee ?? 'agreed';
+      const request = messageRequest(isListed ? repeating(destination) : destination, body, guarantee, maxMessage);
+      const withdraw = requests.ask(request, resolve, reject);
+      if (!isListed) listed = options?.signal ? undefined : destination; // An abort could withdraw the list.
+      return withdraw;
     }),
     flush: (options) => abortable(options?.signal, (resolve, reject) => requests.ask({ op: FLUSH }, resolve, reject)),
     receive: (options) => Promise.resolve(take(isWantedMessage, options)),

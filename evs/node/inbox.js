@@ -19,7 +19,7 @@ import { Queue } from './waiting.js';
  */
 export class Inbox {
   #socket = new RecordSocket({
-    onRecord: (record) => this.#onRecord(record),
+    onRecord: (buffer, start, length) => this.#onRecord(buffer, start, length),
     onRead: () => this.#onRead(),
     onEnd: (error) => this.#ended.resolve(error),
   });
@@ -91,15 +91,19 @@ export class Inbox {
     return undefined;
   }
 
-  /** @param {Buffer} record */
-  #onRecord(record) {
+  /**
+   * @param {Buffer} buffer
+   * @param {number} start
+   * @param {number} length
+   */
+  #onRecord(buffer, start, length) {
     if (this.#onAttached) {
-      this.#onAttached(new Answer(record));
+      this.#onAttached(new Answer(buffer.subarray(start, start + length)));
       this.#onAttached = undefined;
     } else {
-      const event = this.#decoder.decode(record);
+      const event = this.#decoder.decode(buffer, start, length);
       if (event) this.#events.push({ event, position: this.#readBytes });
-      this.#readBytes += record.length + (-record.length & 7);
+      this.#readBytes += length + (-length & 7);
     }
   }
 

@@ -7,7 +7,7 @@ export const HELLO = 1, JOIN = 2, LEAVE = 3, MCAST = 4, FLUSH = 5, ATTACH = 9, B
 const DELIVER = 1, TRANSITIONAL = 2, REGULAR = 3, GROUP = 6;
 
 const GROUP_CHANGES = 2, WANTS_ATTACH = 16; // flags of hello
-const CONFIRM = 4; // flag of mcast
+const LISTED_GROUPS = 2, CONFIRM = 4; // flags of mcast
 const MAY_HAVE_LOST = 1; // flag of bye
 const SAME_GROUPS = 1; // flag of deliver
 const QUORATE = 1, COUNTED = 2; // flags of regular
@@ -23,6 +23,11 @@ const NOTHING = Buffer.alloc(0);
 
 /** @param {number} length */
 const padded = (length) => (length + 7) & ~7;
+
+/**
+ * Takes a record by its place, which spares each message the cost of a second view.
+ * @typedef {(buffer: Buffer, start: number, length: number) => void} OnRecord
+ */
 
 /** Splitter provides the memory into which a socket reads, and finds the records in it. */
 export class Splitter {
@@ -50,7 +55,7 @@ export class Splitter {
   /**
    * Passes on the records that a read of so many bytes has completed.
    * @param {number} bytes
-   * @param {(record: Buffer) => void} onRecord
+   * @param {OnRecord} onRecord
    */
   advance(bytes, onRecord) {
     this.#end += bytes;
@@ -61,7 +66,7 @@ export class Splitter {
       if (this.#end - start < this.#needed) return;
       this.#start += this.#needed;
       this.#needed = 8;
-      onRecord(this.#buffer.subarray(start, start + length));
+      onRecord(this.#buffer, start, length);
     }
   }
 }
@@ -95,7 +100,7 @@ export function encodeRequest(request, id = 0, buffer = Buffer.allocUnsafe(sizeO
   putWord(buffer, at + 4, op | flags << 8 | guarantee << 16);
   putWord(buffer, at + 8, id);
   putWord(buffer, at + 12, groups.length / GROUP_BYTES);
-  buffer.set(groups, at + 16);
+  if (groups.length > 0) buffer.set(groups, at + 16);
   if (typeof body === 'string') buffer.write(body, at + 16 + groups.length, bodyBytes);
   else buffer.set(body, at + 16 + groups.length);
   for (let i = length; i < padded(length); i++) buffer[at + i] = 0;
@@ -151,6 +156,15 @@ export function helloRequest(name, groupChanges, queueBytes) {
 export function encodeDestination(names, maxGroups) {
   const groups = encodeGroups(names, maxGroups);
   return { groups, flags: groups.includes(NUMBER_SIGN) ? CONFIRM : 0 };
+}
+
+/**
+ * Returns the short form of the previous message's destination, which the daemon reads faster.
+ * @param {Destination} destination
+ * @returns {Destination}
+ */
+export function repeating({ flags }) {
+  return { groups: NOTHING, flags: flags | LISTED_GROUPS };
 }
 
 /**
@@ -241,42 +255,52 @@ export class EventDecoder {
   #groups = [];
   // Formatting an incarnation takes longer than all else in a message, so the last one is kept with its two halves.
   #incarnation = { low: 0, high: 0, text: '0' };
+  // A DataView reads faster than a Buffer, and asking a Buffer for its memory is slow. So both are kept for the last one.
+  /** @type {{ buffer: Buffer, view: DataView, memory: ArrayBuffer, offset: number } | undefined} */
+  #source;
 
   /**
    * Returns undefined for an unknown type, and throws a RangeError for a malformed record.
-   * @param {Buffer} record
+   * @param {Buffer} buffer
    * @returns {Event | undefined}
    */
-  decode(record) {
-    switch (record[4]) {
-      case DELIVER: return this.#message(record);
-      case TRANSITIONAL: case REGULAR: return decodeConfiguration(record);
-      case GROUP: return decodeGroupChange(record);
+  decode(buffer, at = 0, length = buffer.length) {
+    switch (buffer[at + 4]) {
+      case DELIVER: return this.#message(buffer, at, length);
+      case TRANSITIONAL: case REGULAR: return decodeConfiguration(buffer.subarray(at, at + length));
+      case GROUP: return decodeGroupChange(buffer.subarray(at, at + length));
       default: return undefined;
     }
   }
 
   /**
-   * @param {Buffer} record
+   * @param {Buffer} buffer
+   * @param {number} at
+   * @param {number} length
    * @returns {Message}
    */
-  #message(record) {
-    const start = 32 + GROUP_BYTES * record.readUInt16LE(30), guarantee = GUARANTEES[record[6]];
-    if (start > record.length || !guarantee) throw new RangeError('a message has a wrong header');
-    if (!(record[5] & SAME_GROUPS)) this.#groups = Object.freeze(decodeGroups(record, 32, start));
-    const low = record.readInt32LE(16), high = record.readInt32LE(20);
+  #message(buffer, at, length) {
+    if (this.#source?.buffer !== buffer) {
+      const memory = /** @type {ArrayBuffer} */ (buffer.buffer), offset = buffer.byteOffset;
+      this.#source = { buffer, view: new DataView(memory, offset, buffer.length), memory, offset };
+    }
+    const { view, memory, offset } = this.#source;
+    const header = 32 + GROUP_BYTES * view.getUint16(at + 30, true), guarantee = GUARANTEES[buffer[at + 6]];
+    if (header > length || !guarantee) throw new RangeError('a message has a wrong header');
+    if (!(buffer[at + 5] & SAME_GROUPS)) this.#groups = Object.freeze(decodeGroups(buffer, at + 32, at + header));
+    const low = view.getInt32(at + 16, true), high = view.getInt32(at + 20, true);
     if (low !== this.#incarnation.low || high !== this.#incarnation.high) {
-      this.#incarnation = { low, high, text: decimal(record, 16) };
+      this.#incarnation = { low, high, text: decimal(buffer, at + 16) };
     }
     return {
       type: 'message',
-      data: /** @type {Buffer<ArrayBuffer>} */ (record.subarray(start)),
+      data: Buffer.from(memory, offset + at + header, length - header),
       groups: this.#groups,
       guarantee,
-      sender: record.readUInt32LE(24),
+      sender: view.getUint32(at + 24, true),
       incarnation: this.#incarnation.text,
-      origin: record.readUInt16LE(28),
-      number: messageNumber(record),
+      origin: view.getUint16(at + 28, true),
+      number: messageNumber(buffer, at),
     };
   }
 }
@@ -352,8 +376,8 @@ function decimal(record, at) {
 
 /**
  * A processor counts its messages from 1, so their numbers stay exact in a double.
- * @param {Buffer} record
+ * @param {Buffer} buffer
  */
-function messageNumber(record) {
-  return record.readUInt32LE(8) + record.readUInt32LE(12) * 2 ** 32;
+function messageNumber(buffer, at = 0) {
+  return buffer.readUInt32LE(at + 8) + buffer.readUInt32LE(at + 12) * 2 ** 32;
 }

@@ -43,7 +43,7 @@ const idOf = (call) => call.serial >>> 0;
  */
 export class Requests {
   socket = new RecordSocket({
-    onRecord: (record) => this.#onAnswer(new Answer(record)),
+    onRecord: (buffer, start, length) => this.#onAnswer(new Answer(buffer.subarray(start, start + length))),
     onEnd: (error) => this.#onEnd(error),
     onWritten: () => this.#onWritten(),
     onFailedWrite: () => void this.#onFailedWrite(),

@@ -1,3 +1,4 @@
+/** @import { OnRecord } from './records.js' */
 import { once } from 'node:events';
 import { lstatSync } from 'node:fs';
 import { Socket } from 'node:net';
@@ -10,7 +11,7 @@ const NETWORK_ADDRESS = /^\w+:\/\/|^([^/]*:)?\d+$/;
 
 /**
  * @typedef {object} Reader
- * @property {(record: Buffer) => void} onRecord
+ * @property {OnRecord} onRecord
  * @property {() => boolean} [onRead] is called after the records of each read; false pauses the socket
  * @property {(error?: StampedeError) => void} onEnd is called last, with an error if a record was malformed
  * @property {() => void} [onWritten] is called as soon as the kernel has all bytes of a write, even during that call

@@ -130,6 +130,18 @@ test('an aborted receive or iteration loses no message', async (t) => {
   assert.equal(await text(c), 'second');
 });
 
+test('an iterator that has ended takes no more events', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  const left = c.events(), failed = c.events({ signal: AbortSignal.abort() }), thrown = c.events();
+  await c.send('g', 'kept');
+  await c.flush();
+  await left[Symbol.asyncDispose]();
+  await assert.rejects(failed.next(), { name: 'AbortError' });
+  await assert.rejects(thrown.throw(new RangeError()), RangeError);
+  for (const events of [left, failed, thrown]) assert.deepEqual(await events.next(), { value: undefined, done: true });
+  assert.equal(await text(c), 'kept');
+});
+
 test('calls that wait with one signal share a listener, which the last one removes', async (t) => {
   const c = await (await startDaemon(t)).connect();
   const controller = new AbortController(), { signal } = controller;

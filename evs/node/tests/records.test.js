@@ -20,7 +20,7 @@ test('records stay whole however they are read, with linear memory', () => {
   const stream = Buffer.concat(bodies.map((body) => encodeRequest({ op: 1, body })));
   for (const step of [7, 4096, 65_536, Infinity]) {
     const found = [];
-    const allocated = split(stream, step, (record) => found.push(record.subarray(16)));
+    const allocated = split(stream, step, (buffer, at, length) => found.push(buffer.subarray(at + 16, at + length)));
     assert.deepEqual(found, bodies);
     assert.ok(allocated < 2 * stream.length);
   }

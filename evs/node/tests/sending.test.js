@@ -58,6 +58,23 @@ test('sends that are withdrawn from a burst leave the others whole', async (t) =
   }
 });
 
+test('a send that fails does not redirect the next one', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  await c.join(['a', 'b', 'c']);
+  const controller = new AbortController(), { signal } = controller;
+  const sends = [
+    c.send('g', 'g'), c.send('a', 'withdrawn', { signal }), c.send('a', 'a'), c.send('a', 'withdrawn', { signal }),
+    c.send('a', 'a'), c.send('b', 'wrong', { guarantee: 'total' }), c.send('b', 'b'), c.join('h'), c.send('b', 'b'),
+    c.send('c', 'c', { signal: new AbortController().signal }), c.send('b', 'b'),
+  ];
+  controller.abort();
+  await Promise.allSettled(sends);
+  for (const name of 'gaabbcb') {
+    const { groups, data } = await c.receive();
+    assert.deepEqual([groups, String(data)], [[name], name]);
+  }
+});
+
 test('messages of many MiB keep their places among short ones', async (t) => {
   const chunks = [], sizes = [100, 3 << 20, 100, 100, 3 << 20, 1 << 20, 100];
   const c = await connectToMock(t, (socket) => socket.on('data', (chunk) => chunks.push(chunk)));
@@ -100,7 +117,7 @@ test('a message that the daemon may deny fails its own call', async (t) => {
   await replica.flush();
   const forReplicas = Buffer.of(1, 0, 0, 0);
   await c.send('g', 'before');
-  await assert.rejects(c.send('kv#all', forReplicas), { code: 'DENIED' });
+  for (let i = 0; i < 2; i++) await assert.rejects(c.send('kv#all', forReplicas), { code: 'DENIED' });
   await assert.rejects(c.send(['g', 'kv#all'], forReplicas), { code: 'DENIED' });
   await Promise.all([c.send(['g', 'room#1'], 'allowed'), c.send('g', 'after')]);
   for (const want of ['before', 'allowed', 'after']) assert.equal(await text(c), want);
