@@ -75,6 +75,15 @@ static const char *find_socket(char *buffer, size_t size)
 	return is_listening(buffer) ? buffer : SYSTEM_SOCKET;
 }
 
+/* is_network_address reports whether a path is a URL, an address with a port, or a port alone. No daemon will ever appear there. */
+static bool is_network_address(const char *path)
+{
+	const char *colon = strrchr(path, ':');
+	const char *port = colon != NULL ? colon + 1 : path;
+	bool has_port = port[0] != 0 && port[strspn(port, "0123456789")] == 0 && strchr(path, '/') == NULL;
+	return has_port || strstr(path, "://") != NULL;
+}
+
 cs_error_t dial(struct connection *c, const char *path)
 {
 	char found[sizeof(struct sockaddr_un)];
@@ -96,6 +105,10 @@ cs_error_t dial(struct connection *c, const char *path)
 	}
 	if (connect(c->request_fd, (struct sockaddr *)&a, len) < 0) {
 		int error = errno;
+		if (error == ENOENT && is_network_address(path)) {
+			error_set(c, "%s looks like a network address: give the path of the daemon's socket on this host", path);
+			return CS_ERR_INVALID_PARAM;
+		}
 		if (error == ENOENT || error == ECONNREFUSED)
 			error_set(c, "no daemon runs at %s: start one, for example with stampede daemon --dev, or set STAMPEDE_SOCKET", path);
 		else

@@ -90,6 +90,8 @@ static void options(void)
 	o.flags = 0;
 	o.socket = "/nowhere";
 	IS(evs_x_initialize(&h, NULL, &o), CS_ERR_TRY_AGAIN);
+	o.socket = "localhost:5405";
+	IS(evs_x_initialize(&h, NULL, &o), CS_ERR_INVALID_PARAM);
 	o.socket = getenv("STAMPEDE_SOCKET");
 	unsetenv("STAMPEDE_SOCKET");
 	OK(evs_x_initialize(&h, NULL, &o));
