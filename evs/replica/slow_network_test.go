@@ -11,7 +11,7 @@ import (
 	"stampede/internal/testkit/testenv"
 )
 
-// A commit then takes longer than a replica waits at first before it calls for a new epoch.
+// On such a network, a commit takes longer than the initial timeout after which a replica calls for a new epoch.
 func TestServiceBootstrapsAndAnswersIfEveryDatagramTakesThreeSeconds(t *testing.T) {
 	testenv.NotShort(t)
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {

@@ -161,3 +161,33 @@ func TestSlowDisksAndFalseAlarms(t *testing.T) {
 		}
 	}
 }
+
+// An epoch can last for weeks, so the time that its exchange has taken must not delay the detection of stalls for ever.
+func TestStallIsDetectedQuicklyLongAfterASlowExchange(t *testing.T) {
+	const second = 1000 * ms
+	for _, hang := range []int64{0, 20 * second, 100 * second, 500 * second} {
+		diskDelay := hang
+		w := newTimed(t, func(int) int64 { return ms + diskDelay })
+		w.run(second)
+		diskDelay = 0
+		submit := func() {
+			w.hosts[0].Submit(w.judge.NewOp(nil, 1))
+			w.serve(0)
+		}
+		w.run(600 * second)
+		submit()
+		w.run(3600 * second)
+
+		send := w.hosts[0].Send
+		w.hosts[0].Send = func(*replication.Message, []byte) {} // Only a new epoch repeats the lost command.
+		submit()
+		w.hosts[0].Send = send
+		began := w.now
+		for w.judge.Answered < 2 && w.now < began+600*second {
+			w.run(w.now + second)
+		}
+		if took := w.now - began; took > 5*second {
+			t.Errorf("an hour after the disks have hung for %d s, a stall lasts for %d s", hang/second, took/second)
+		}
+	}
+}

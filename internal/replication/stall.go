@@ -12,16 +12,31 @@ type stallTimer struct {
 	wait  int64
 
 	exchangeBegan int64 // time at which the latest exchange began
-	minWait       int64 // the wait after a commit; at least StallTimeout
+	minWait       int64 // lower limit of the timeout in an epoch whose exchange was slow; see openEpoch
+	minWaitUntil  int64 // time at which that limit ends
 }
 
-func (t *stallTimer) restart() { t.since = t.env.now }
-func (t *stallTimer) reset()   { t.since, t.wait = t.env.now, t.minWait }
+// minWaitTimeouts is how long stallTimer.minWait applies, in units of Config.StallTimeout. An exchange is also slow if disks
+// hang for a while, and its epoch may last for weeks. If the network is still slow afterwards, the next exchange shows it.
+const minWaitTimeouts = 600
 
+func (t *stallTimer) restart() { t.since = t.env.now }
+func (t *stallTimer) reset()   { t.since, t.wait = t.env.now, t.env.StallTimeout }
+
+// timeout returns how long the present wait may last.
+func (t *stallTimer) timeout() int64 {
+	if t.since < t.minWaitUntil {
+		return max(t.wait, t.minWait)
+	}
+	return t.wait
+}
+
+// beginExchange starts the wait for an exchange, with the timeout of the epoch before it.
 func (t *stallTimer) beginExchange() {
 	t.restart()
+	t.wait = t.timeout()
+	t.minWait = 0
 	t.exchangeBegan = t.env.now
-	t.minWait = t.env.StallTimeout
 }
 
 // openEpoch gives the commands of an epoch as much time as its exchange has needed. Otherwise the first commit would undo
@@ -29,9 +44,11 @@ func (t *stallTimer) beginExchange() {
 func (t *stallTimer) openEpoch() {
 	t.restart()
 	took := t.env.now - t.exchangeBegan
-	t.minWait = max(t.env.StallTimeout, min(took, t.wait))
+	t.minWait = min(took, t.wait)
+	t.minWaitUntil = t.env.now + minWaitTimeouts*t.env.StallTimeout
 }
 
 func (t *stallTimer) backOff() {
-	t.since, t.wait = t.env.now, backoff.Grow(t.wait, 2, t.env.StallTimeout, 64*t.env.StallTimeout)
+	t.wait = backoff.Grow(t.timeout(), 2, t.env.StallTimeout, 64*t.env.StallTimeout)
+	t.restart()
 }
