@@ -23,18 +23,14 @@ var (
 func (s *saved) addFile(name string, r io.Reader) error {
 	file := bufio.NewReader(&boundedReader{r: r})
 	if !hasMagic(file, 0, "\x1f\x8b") {
-		return s.add(name, file)
+		return s.addUncompressed(name, file)
 	}
 	plain, err := gzip.NewReader(file)
 	if err != nil {
 		return fmt.Errorf("it is damaged: %w", err)
 	}
 	content := bufio.NewReader(&boundedReader{r: plain})
-	if hasMagic(content, 257, "ustar") {
-		err = s.addArchive(name, tar.NewReader(content))
-	} else {
-		err = s.add(name, content)
-	}
+	err = s.addUncompressed(name, content)
 	// Only the checksum at the end shows damage, which then is the cause of any other error.
 	_, damage := io.Copy(io.Discard, content)
 	if damage != nil && damage != errLongFile {
@@ -43,8 +39,12 @@ func (s *saved) addFile(name string, r io.Reader) error {
 	return cmp.Or(damage, err)
 }
 
-// addArchive reads what writeDetails has written.
-func (s *saved) addArchive(name string, archive *tar.Reader) error {
+// addUncompressed reads text, or the tar archive that writeDetails has written.
+func (s *saved) addUncompressed(name string, r *bufio.Reader) error {
+	if !hasMagic(r, 257, "ustar") {
+		return s.add(name, r)
+	}
+	archive := tar.NewReader(r)
 	if first, err := archive.Next(); err != nil || first.Name != resultsName {
 		return errOtherArchive
 	}
