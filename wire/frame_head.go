@@ -1,7 +1,8 @@
 package wire
 
 // A MessageHead is the first MessageOverhead bytes of a frame. Its methods are inlined, so a loop over short messages
-// keeps its state in registers, which it cannot do with a FrameReader. All but IsPlain are for a plain frame only.
+// keeps its state in registers, which it cannot do with a FrameReader. Except for IsPlain, their results have a meaning
+// only if the frame is plain.
 type MessageHead uint64
 
 // HeadOf returns the head of the first frame. If the frames are too short for a message, that head is not plain.

@@ -31,7 +31,7 @@ func (r *FrameReader) Reset(frames []byte, offset int, first uint64) {
 	r.number = first
 }
 
-// Skip moves r past frames that the caller has read from Rest. They have so many bytes and messages.
+// Skip moves r past frames that the caller has read from Rest, given their total size and their number of messages.
 func (r *FrameReader) Skip(bytes, messages int) {
 	r.at += bytes
 	r.number += uint64(messages)

@@ -112,7 +112,7 @@ type restorer struct {
 	journal *Journal
 	until   uint64 // index of the last entry to take; 0 = all
 
-	end    replication.SnapshotInfo // stands for all that was taken, of which Override needs only the end
+	end    replication.SnapshotInfo // index and epoch of the last restored entry, in the form that Override needs
 	voters replication.VoterCount
 
 	// Each record costs a sync, and a block may have a single command, so short blocks share a record.
