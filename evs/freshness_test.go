@@ -135,3 +135,28 @@ func TestRestingProcessorIsStalledSooner(t *testing.T) {
 		}
 	})
 }
+
+// A processor without other members sleeps for half of the default failure timeout. That must not count toward a stall.
+func TestSleepOfALoneProcessorIsNoStall(t *testing.T) {
+	simulate(t, func(t *testing.T, c *evstest.Cluster) {
+		const timeout = evs.DefaultFailureTimeout
+		config := c.Config(1)
+		config.FailureTimeout = timeout
+		p, err := evs.New(config)
+		must(t, err)
+		defer p.Close()
+		must(t, p.Start(t.Context()))
+		for phase := time.Duration(0); phase < timeout/2; phase += 10 * time.Millisecond {
+			time.Sleep(4*timeout + phase)
+			c.Pause(2*timeout, 1)
+			time.Sleep(timeout - time.Millisecond)
+			if p.Stalled() {
+				t.Errorf("phase %v: stalled before the timeout", phase)
+			}
+			time.Sleep(timeout * 3 / 4)
+			if !p.Stalled() {
+				t.Errorf("phase %v: not stalled after 7/4 of the timeout", phase)
+			}
+		}
+	})
+}
