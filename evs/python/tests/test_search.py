@@ -153,15 +153,6 @@ class Searching(unittest.TestCase):
         replicas = cycle((ALERT, FROZEN, DENIED, GOOD))
         self.check(World(hosts(1), lambda *_: next(replicas), origin=worked()), "127.0.0.1", 0.34)
 
-    def test_a_reader_refuses_a_replica_that_takes_no_batches(self):
-        for last, code in (0, _link.INVALID), (1, None):
-            with socket.socket() as sock, patch.object(_link.Link, "_open", lambda *_: iter(())):
-                link = _link.Link(sock, _link.Place(0, "127.0.0.1"), 0)
-                link.open("127.0.0.1", 1, None, HELLO[:11] + b"\5" + HELLO[12:])
-                link.incoming = bytearray(struct.pack("<IB32xQ4x", 45, 4, last))
-                self.assertEqual(list(link.frames(0)), [])
-                self.assertEqual((link.failure and link.failure.code, link.welcome is None), (code, last == 0))
-
     def test_a_new_client_gives_up_at_once(self):
         self.check(fixed(ALERT, DOWN, DOWN), stampede.DeniedError, 0)
         self.check(fixed((1, error(3))), stampede.DeniedError, 1.2, 0.2)

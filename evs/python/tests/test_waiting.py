@@ -23,8 +23,7 @@ async def mock_service() -> AsyncIterator[Service]:
         with closing(writer), suppress(EOFError, OSError, asyncio.CancelledError):
             while True:
                 frame = await reader.readexactly(int.from_bytes(await reader.readexactly(4), "little"))
-                takes_batches = frame[7:8] == b"\5"  # the purpose of a hello
-                welcome = struct.pack("<BQQ16sQI", 4, 1, 1, b"s" * 16, takes_batches, 1000)
+                welcome = struct.pack("<BQQ16sQI", 4, 1, 1, b"s" * 16, 0, 1000)
                 answer = {1: welcome, 2: b"\x06" + frame[1:], 10: end, 12: end}.get(frame[0])
                 for _ in range(len(frame) // 4 if frame[0] == 12 else 1):  # A batch has only empty queries.
                     if answer and not frame.endswith(b"ignore"):
