@@ -25,9 +25,7 @@ jobs:
       - uses: actions/setup-node@v7
         with:
           node-version: 26
-      - uses: astral-sh/ruff-action@v4.1.0
-        with:
-          args: --version # only installs it
+      - uses: mamba-org/setup-micromamba@v3 # for ruff and Python 3.9
       - run: git config --global --add safe.directory '*'
       - run: .ci/run ${{ github.event_name == 'schedule' && 'all' || '' }}
 

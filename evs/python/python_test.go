@@ -99,15 +99,6 @@ func TestPython(t *testing.T) {
 	}
 }
 
-// The linters accept some syntax that the oldest supported interpreter refuses.
-func TestOldestPythonImports(t *testing.T) {
-	t.Parallel()
-	if exec.Command("python3.9", "-c", "import ssl").Run() != nil {
-		t.Skip("needs python3.9, with its module ssl") // Few machines have it, so CI does not require it.
-	}
-	run(t, "..", "python3.9", "-W", "error", "-c", "import stampede")
-}
-
 // pip installs the package with its types and its licence, and needs no index for that.
 func TestPipInstalls(t *testing.T) {
 	testenv.Long(t)
