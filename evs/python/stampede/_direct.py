@@ -119,7 +119,8 @@ class DirectDriver:
             return False
         receivers[threading.get_ident()] = _Waiter(call, EVENT, None)
         self._await_events(deadline)
-        if not self._groups.decode() or len(receivers) > 1 or self._closed:  # _drive resumes the others, or cleans up.
+        # If other receivers have queued meanwhile, or close was called, _drive must resume them or close the sockets.
+        if not self._groups.decode() or len(receivers) > 1 or self._closed:
             return False
         receivers.clear()
         return True
