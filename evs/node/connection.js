@@ -1,17 +1,14 @@
 /** @import { Abortable, Connection, ConnectOptions, Data, Event, Groups } from './stampede.d.ts' */
-/** @import { Answer, Destination } from './records.js' */
+/** @import { Answer } from './records.js' */
 import { addAbortListener } from 'node:events';
 import { isAnyArrayBuffer } from 'node:util/types';
 import { closedError, StampedeError } from './errors.js';
 import { Inbox } from './inbox.js';
 import { EventIterator } from './iterator.js';
-import { decodeGroups, encodeDestination, encodeGroups, FLUSH, helloRequest, JOIN, LEAVE, messageRequest, repeating } from './records.js';
+import { checkGroups, FLUSH, getsAnswer, helloRequest, JOIN, LEAVE, messageRequest, nameInEvents } from './records.js';
 import { Requests } from './requests.js';
 import { findDaemon } from './socket.js';
 import { abortable } from './waiting.js';
-
-/** How many names a connection keeps in their encoded form. Encoding one costs as much as the rest of a send. */
-const MAX_DESTINATIONS = 1024;
 
 /** @param {string | ConnectOptions} options */
 export async function connect(options = {}) {
@@ -56,10 +53,8 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
   const joined = new Set();
   /** @type {Map<string, number>} the positions of the last leaves that the receivers have yet to reach, oldest first */
   const leftAt = new Map();
-  /** @type {Map<string, Destination>} the encodings of groups that were sent to */
-  const destinations = new Map();
-  /** @type {Destination | undefined} that of the last message that the daemon will get, if that is certain */
-  let listed;
+  /** @type {string | undefined} the only group of the previous message, which the next one need not repeat */
+  let lastGroup;
   /** @type {Promise<void> | undefined} */
   let closed;
 
@@ -118,14 +113,6 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
     return event ?? abortable(signal, (resolve, reject) => inbox.take({ wants, resolve, reject }));
   }
 
-  /** @param {Groups} groups */
-  function destinationOf(groups) {
-    if (typeof groups !== 'string') return encodeDestination(groups, maxGroups); // An array may have changed.
-    if (destinations.size > MAX_DESTINATIONS) destinations.clear();
-    return destinations.getOrInsertComputed(groups, encodeOneGroup);
-  }
-  const encodeOneGroup = (/** @type {string} */ name) => encodeDestination(name, maxGroups);
-
   /**
    * Joins or leaves. The set changes at once, because messages can overtake the answer. So an abort withdraws nothing.
    * @param {number} op
@@ -134,9 +121,8 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
    */
   const changeGroups = (op, groups, options) => abortable(options?.signal, (resolve, reject) => {
     if (typeof options === 'string') throw new TypeError('several groups must be in an array');
-    const encoded = encodeGroups(groups, maxGroups);
-    const names = decodeGroups(encoded);
-    requests.ask({ op, groups: encoded }, (/** @type {Answer} */ answer) => {
+    const names = checkGroups(groups, maxGroups).map(nameInEvents);
+    requests.ask({ op, groups: names }, (/** @type {Answer} */ answer) => {
       if (op === LEAVE) noteLeave(names, answer.number);
       resolve(undefined);
     }, reject);
@@ -164,11 +150,15 @@ function newConnection(requests, inbox, { processor, incarnation, origin, maxMes
     send: (groups, data, options) => abortable(options?.signal, (resolve, reject) => {
       if (typeof options === 'string') throw new TypeError(`the options must be an object, like { guarantee: 'safe' }`);
       const body = typeof data === 'string' ? data : bytesOf(data);
-      const destination = destinationOf(groups), isListed = destination === listed;
-      const guarantee = options?.guarantee ?? 'agreed';
-      const request = messageRequest(isListed ? repeating(destination) : destination, body, guarantee, maxMessage);
+      const isRepeated = lastGroup !== undefined && groups === lastGroup;
+      const names = isRepeated ? undefined : checkGroups(groups, maxGroups);
+      const request = messageRequest(names, body, options?.guarantee ?? 'agreed', maxMessage);
       const withdraw = requests.ask(request, resolve, reject);
-      if (!isListed) listed = options?.signal ? undefined : destination; // An abort could withdraw the list.
+      if (!isRepeated) {
+        // An array can change, a signal can withdraw this message, and a message without its group asks for no answer.
+        const mayRepeat = typeof groups === 'string' && !options?.signal && !getsAnswer(request);
+        lastGroup = mayRepeat ? groups : undefined;
+      }
       return withdraw;
     }),
     flush: (options) => abortable(options?.signal, (resolve, reject) => requests.ask({ op: FLUSH }, resolve, reject)),

@@ -18,14 +18,15 @@ const GROUP_BYTES = 32, NAME_BYTES = 64;
 const MAX_RECORD_BYTES = 128 << 20; // twice the longest message
 const READ_BYTES = 64 << 10;
 const LOOKAHEAD_BYTES = 1 << 10;
-const NUMBER_SIGN = '#'.charCodeAt(0);
 const NOTHING = Buffer.alloc(0);
+/** @type {readonly string[]} */
+const NO_GROUPS = [];
 
 /** @param {number} length */
 const padded = (length) => (length + 7) & ~7;
 
 /**
- * Takes a record by its place, which spares each message the cost of a second view.
+ * Receives a record as a range of a buffer, because a view for each record would be slow.
  * @typedef {(buffer: Buffer, start: number, length: number) => void} OnRecord
  */
 
@@ -38,8 +39,8 @@ export class Splitter {
   #needed = 8; // bytes that the next record is known to take
 
   /**
-   * Returns the memory for the next read. A long record gets a buffer of its own. That holds only the beginning of the
-   * next record, which is all that must then be copied.
+   * Returns the memory for the next read. A long record gets a buffer with little room to spare, because the part of
+   * the next record that is read into that room must be copied again.
    */
   space() {
     if (this.#start + this.#needed > this.#buffer.length) {
@@ -74,7 +75,7 @@ export class Splitter {
 /**
  * @typedef {object} Request
  * @property {number} op
- * @property {Uint8Array} [groups] the result of encodeGroups
+ * @property {readonly string[]} [groups] the result of checkGroups
  * @property {Uint8Array | string} [body]
  * @property {number} [bodyBytes] is needed if the body is a string
  * @property {number} [flags]
@@ -85,8 +86,8 @@ export class Splitter {
  * Returns the bytes that a request takes, with its padding.
  * @param {Request} request
  */
-export function sizeOf({ groups = NOTHING, body = NOTHING, bodyBytes = body.length }) {
-  return padded(16 + groups.length + bodyBytes);
+export function sizeOf({ groups = NO_GROUPS, body = NOTHING, bodyBytes = body.length }) {
+  return padded(16 + GROUP_BYTES * groups.length + bodyBytes);
 }
 
 /**
@@ -94,17 +95,30 @@ export function sizeOf({ groups = NOTHING, body = NOTHING, bodyBytes = body.leng
  * @param {Request} request
  */
 export function encodeRequest(request, id = 0, buffer = Buffer.allocUnsafe(sizeOf(request)), at = 0) {
-  const { op, groups = NOTHING, body = NOTHING, bodyBytes = body.length, flags = 0, guarantee = 0 } = request;
-  const length = 16 + groups.length + bodyBytes;
+  const { op, groups = NO_GROUPS, body = NOTHING, bodyBytes = body.length, flags = 0, guarantee = 0 } = request;
+  const header = 16 + GROUP_BYTES * groups.length, length = header + bodyBytes;
   putWord(buffer, at, length);
   putWord(buffer, at + 4, op | flags << 8 | guarantee << 16);
   putWord(buffer, at + 8, id);
-  putWord(buffer, at + 12, groups.length / GROUP_BYTES);
-  if (groups.length > 0) buffer.set(groups, at + 16);
-  if (typeof body === 'string') buffer.write(body, at + 16 + groups.length, bodyBytes);
-  else buffer.set(body, at + 16 + groups.length);
+  putWord(buffer, at + 12, groups.length);
+  for (let i = 0; i < groups.length; i++) putGroup(buffer, at + 16 + GROUP_BYTES * i, groups[i]);
+  if (typeof body === 'string') buffer.write(body, at + header, bodyBytes);
+  else buffer.set(body, at + header);
   for (let i = length; i < padded(length); i++) buffer[at + i] = 0;
   return buffer;
+}
+
+/**
+ * Writes a name with its padding. For a short name in ASCII, a loop is faster than Buffer.write.
+ * @param {Buffer} buffer
+ * @param {number} at
+ * @param {string} name
+ */
+function putGroup(buffer, at, name) {
+  let i = 0;
+  for (; i < name.length && name.charCodeAt(i) < 0x80; i++) buffer[at + i] = name.charCodeAt(i);
+  if (i < name.length) i = buffer.write(name, at, GROUP_BYTES);
+  for (; i < GROUP_BYTES; i++) buffer[at + i] = 0;
 }
 
 /**
@@ -141,65 +155,52 @@ export function helloRequest(name, groupChanges, queueBytes) {
 }
 
 /**
- * @typedef {object} Destination
- * @property {Buffer} groups the result of encodeGroups
- * @property {number} flags
- */
-
-/**
  * A name with # may belong to a service, and only the daemon knows who may send there. Such a message asks for an
  * answer, so that a refusal fails its own call. The client can foresee all other refusals.
- * @param {Groups} names
- * @param {number} maxGroups
- * @returns {Destination}
- */
-export function encodeDestination(names, maxGroups) {
-  const groups = encodeGroups(names, maxGroups);
-  return { groups, flags: groups.includes(NUMBER_SIGN) ? CONFIRM : 0 };
-}
-
-/**
- * Returns the short form of the previous message's destination, which the daemon reads faster.
- * @param {Destination} destination
- * @returns {Destination}
- */
-export function repeating({ flags }) {
-  return { groups: NOTHING, flags: flags | LISTED_GROUPS };
-}
-
-/**
- * @param {Destination} destination
+ * @param {readonly string[] | undefined} groups the result of checkGroups; undefined repeats the previous message's
  * @param {Uint8Array | string} body
  * @param {Guarantee} guarantee
  * @param {number} maxMessage
  * @returns {Request}
  */
-export function messageRequest({ groups, flags }, body, guarantee, maxMessage) {
+export function messageRequest(groups, body, guarantee, maxMessage) {
   const bodyBytes = typeof body === 'string' ? Buffer.byteLength(body) : body.length;
   if (bodyBytes > maxMessage) throw new RangeError(`the message is longer than max-message, ${maxMessage} bytes`);
   const code = GUARANTEES.indexOf(guarantee);
   if (code < 0) throw new RangeError(`there is no guarantee ${guarantee}: use one of ${GUARANTEES.join(', ')}`);
-  return { op: MCAST, groups, body, bodyBytes, flags, guarantee: code };
+  let flags = LISTED_GROUPS;
+  if (groups) flags = groups.some((name) => name.includes('#')) ? CONFIRM : 0;
+  return { op: MCAST, groups: groups ?? NO_GROUPS, body, bodyBytes, flags, guarantee: code };
 }
 
 /**
+ * Returns the names as an array, or throws if a request cannot hold them.
  * @param {Groups} groups
  * @param {number} maxGroups
+ * @returns {readonly string[]}
  */
-export function encodeGroups(groups, maxGroups) {
+export function checkGroups(groups, maxGroups) {
   const names = Array.isArray(groups) ? groups : [groups];
   if (names.length > maxGroups) throw new RangeError(`${names.length} groups are too many: use at most ${maxGroups}`);
-  const encoded = Buffer.allocUnsafe(GROUP_BYTES * names.length).fill(0); // Unlike alloc, this uses the pool.
-  for (const [i, name] of names.entries()) {
+  for (const name of names) {
     if (typeof name !== 'string') throw new TypeError(`the name of a group must be a string, not ${typeof name}`);
     if (Buffer.byteLength(name) > GROUP_BYTES) throw new RangeError(`the group name ${name} has more than 32 bytes`);
-    encoded.write(name, GROUP_BYTES * i);
   }
-  return encoded;
+  return names;
+}
+
+/**
+ * Returns a group's name as it appears in events, without lone surrogates and trailing zeros.
+ * @param {string} name
+ */
+export function nameInEvents(name) {
+  const encoded = Buffer.alloc(GROUP_BYTES);
+  putGroup(encoded, 0, name);
+  return decodeGroups(encoded)[0];
 }
 
 /** @param {Buffer} encoded */
-export function decodeGroups(encoded, from = 0, to = encoded.length) {
+function decodeGroups(encoded, from = 0, to = encoded.length) {
   const names = [];
   for (let at = from; at < to; at += GROUP_BYTES) {
     let end = at + GROUP_BYTES;
@@ -255,7 +256,7 @@ export class EventDecoder {
   #groups = [];
   // Formatting an incarnation takes longer than all else in a message, so the last one is kept with its two halves.
   #incarnation = { low: 0, high: 0, text: '0' };
-  // A DataView reads faster than a Buffer, and asking a Buffer for its memory is slow. So both are kept for the last one.
+  // A DataView reads faster than a Buffer, and Buffer.buffer is slow. So both are cached while the buffer is the same.
   /** @type {{ buffer: Buffer, view: DataView, memory: ArrayBuffer, offset: number } | undefined} */
   #source;
 

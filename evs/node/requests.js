@@ -98,7 +98,7 @@ export class Requests {
   }
 
   /**
-   * Returns the place for a record. Awaited sends reuse one chunk, because fresh memory costs more than the copy.
+   * Returns the place for a record. The chunk is reused when no write needs it any more, because allocation is slow.
    * @param {number} size
    */
   #reserve(size) {
@@ -163,7 +163,7 @@ export class Requests {
     this.#awaitsTurn = true;
   }
 
-  /** The failed batch stays, and so prevents further writes. */
+  /** Rejects the calls of a failed write and all later ones. #batch is not emptied, which prevents further writes. */
   async #onFailedWrite() {
     // A daemon that has disconnected this program has written its reason before. The event loop polls the socket
     // between two immediates.

@@ -44,7 +44,7 @@ func TestNodeClient(t *testing.T) {
 	}
 }
 
-// A program sends, and is busy while its daemon stops. Its next write fails before it has read the first answer.
+// A program sends, and is busy while its daemon stops. Its next write fails before it has read the bye.
 func TestNodeClientReadsAnswersAfterAFailedWrite(t *testing.T) {
 	testenv.Real(t)
 	testenv.NeedLinux(t)

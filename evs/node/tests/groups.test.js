@@ -158,6 +158,16 @@ test('calls that wait with one signal share a listener, which the last one remov
   assert.equal(await text(c), 'last');
 });
 
+test('a group whose name changes in its encoding can be joined', async (t) => {
+  const c = await (await startDaemon(t)).connect();
+  await assert.rejects(c.send(undefined, 'x'), TypeError);
+  for (const [given, received] of [['zero\0', 'zero'], ['half\ud800', 'half\ufffd'], ['aö'.padEnd(31, 'x'), 'aö'.padEnd(31, 'x')]]) {
+    await c.join(given);
+    await c.send(given, 'x');
+    assert.deepEqual((await c.receive()).groups, [received]);
+  }
+});
+
 test('messages to thousands of groups in turn keep their names', async (t) => {
   const c = await (await startDaemon(t)).connect();
   const names = Array.from({ length: 3000 }, (_, i) => `ö${i}`), wanted = names.filter((_, i) => i % 30 === 0);

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { encodeRequest } from '../records.js';
-import { answer, background, connectToMock, eventually, freeze, startDaemon, text } from './support.js';
+import { answer, background, connectToMock, eventually, freeze, run, startDaemon, text } from './support.js';
 
 const MCAST = 4, BYE = 255, AGREED = 2, DENIED = 8;
 
@@ -73,6 +73,28 @@ test('a send that fails does not redirect the next one', async (t) => {
     const { groups, data } = await c.receive();
     assert.deepEqual([groups, String(data)], [[name], name]);
   }
+});
+
+test('sends to many groups keep no memory of the program alive', async (t) => {
+  const daemon = await startDaemon(t);
+  // A server takes the group for each reply from the request. V8 lets such a substring refer to the whole text, and
+  // Node.js lets a short buffer refer to its whole pool.
+  const program = `
+    const c = await (await import(${JSON.stringify(import.meta.resolve('../index.js'))})).connect(process.argv[1]);
+    function used() {
+      gc();
+      gc(); // The first collection may still be freeing buffers.
+      return process.memoryUsage().heapUsed + process.memoryUsage().arrayBuffers;
+    }
+    const before = used();
+    for (let i = 0; i < 500; i++) {
+      const request = Buffer.concat([Buffer.from('replies-to-client-' + i), Buffer.alloc(30_000, ' ')]).toString();
+      await c.send(request.slice(0, request.indexOf(' ')), 'reply');
+    }
+    console.log(used() - before);
+    await c.close();`;
+  const { stdout } = await run('node', ['--expose-gc', '--input-type=module', '--eval', program, daemon.path]);
+  assert.ok(parseInt(stdout) < 3 << 20, `${stdout.trim()} bytes are kept`);
 });
 
 test('messages of many MiB keep their places among short ones', async (t) => {
