@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"io"
 	"net"
 	"os"
 	"syscall"
@@ -88,6 +89,16 @@ func (s *eventSocket) prepareWait(set func(ipcio.Conn, time.Time) error) error {
 	s.conn = conn.(ipcio.Conn)
 	s.renewWriter()
 	return set(s.conn, s.deadline)
+}
+
+// pause takes the place of a wait in the poller if prepareWait had no descriptor. It looks for the end of the program,
+// because a write to a full ring does not touch the socket, and so would never fail.
+func (s *eventSocket) pause() error {
+	time.Sleep(descriptorPause)
+	if s.hasEnded() {
+		return io.EOF
+	}
+	return nil
 }
 
 // setDeadline sets the deadline with set, or leaves that to prepareWait.

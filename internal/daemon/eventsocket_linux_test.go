@@ -165,12 +165,45 @@ func TestSocketThatCannotReturnToThePollerStillTimesOut(t *testing.T) {
 	withUnwatchedTransports(t, func(t *testing.T, p *transportPair) {
 		p.socket.file.Close()
 		must(t, p.socket.prepareWait(ipcio.Conn.SetDeadline))
-		must(t, p.wait())
 		p.finish(time.Unix(1, 0))
 		if err := p.socket.prepareWait(ipcio.Conn.SetDeadline); !os.IsTimeout(err) {
 			t.Errorf("got %v, want a timeout", err)
 		}
 	})
+}
+
+// A wait without a full transport stands in for a process without free descriptors: both find the socket outside the poller.
+func TestSocketThatCannotReturnToThePollerNoticesTheProgramsEnd(t *testing.T) {
+	withUnwatchedTransports(t, func(t *testing.T, p *transportPair) {
+		must(t, p.wait())
+		p.program.Close()
+		eventually(t, "the end of the socket", p.hasEnded) // A child of another test may have a copy until its exec.
+		if p.wait() == nil {
+			t.Error("the queue would go on waiting for a program that has ended")
+		}
+	})
+}
+
+func TestSocketThatCannotReturnToThePollerGrowsWhenTheProgramReads(t *testing.T) {
+	p := newTransportPair(t, false)
+	s := p.transport.(*socketTransport)
+	s.account = newRig(t, ServerOptions{}).s.memory.open(0, func(string) {})
+	defer s.account.close()
+	s.large.Store(false)
+	for range unwatchStreak {
+		s.beginWrite()
+	}
+	_, _, err := s.write([][]byte{{1}})
+	must(t, err)
+	must(t, s.wait())
+	if s.large.Load() {
+		t.Error("a program that does not read has got the large buffer")
+	}
+	p.take(1)
+	must(t, s.wait())
+	if !s.large.Load() {
+		t.Error("a program that reads gets only a small buffer of events after each pause")
+	}
 }
 
 // The socket leaves the poller during the round trips, and returns during the pauses.
