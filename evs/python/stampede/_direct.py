@@ -47,6 +47,7 @@ _RECHECK = 0.1
 # Nobody reads the answers to requests that have timed out. If they filled the socket, the daemon would stop reading.
 _MAX_UNANSWERED = 128
 _Call = Union[Outgoing, Operation[None]]
+_SHORT_SEND = Outgoing((), 0)  # stands for each call of try_send_short, which joins no queue
 
 
 class _Waiter(NamedTuple):
@@ -124,6 +125,24 @@ class DirectDriver:
             return False
         receivers.clear()
         return True
+
+    def try_send_short(self, record: bytes, length: int) -> bool:
+        """Runs Groups.try_send_short. If that has not sent the record, send waits for room or raises the reason."""
+        groups, lock = self._groups, self._lock
+        if groups.pid != getpid() or lock._is_owned():
+            self._check_caller()
+        try:
+            try:
+                lock.acquire()
+                is_sent = groups.try_send_short(record, length)
+                lock.release()
+            except BaseException:
+                self._leave(_SHORT_SEND)
+                raise
+        except BaseException:
+            self._leave(_SHORT_SEND)
+            raise
+        return is_sent
 
     def send(self, message: Outgoing, timeout: float | None) -> None:
         """Like run. If there is room, it takes a fraction of the time."""
@@ -225,7 +244,9 @@ class DirectDriver:
             if self._queue_of(call) is None:
                 return
             self._lock.acquire()
-        if isinstance(call, Outgoing):
+        if call is _SHORT_SEND:
+            self._groups.withdraw_short()
+        elif isinstance(call, Outgoing):
             self._groups.withdraw(call)
         else:
             call.close()
