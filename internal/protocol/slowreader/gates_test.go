@@ -178,3 +178,18 @@ func TestRepeatedMessageMeetsTheGatesAsTheyAreNow(t *testing.T) {
 		g.Open(slow)
 	}
 }
+
+// There are more groups than the cache has entries.
+func TestEachOfManyGroupsMeetsOnlyItsOwnGate(t *testing.T) {
+	g := newGates()
+	const groups = 250
+	for handle := uint16(0); handle < groups; handle += 2 {
+		g.Owe(0, ID{2, handle}, &Notice{}, Debt{Bytes: 1, Through: 20})
+	}
+	for i := range uint16(2 * groups) {
+		handle := i % groups
+		if got, want := g.Admits(message(1000, ID{2, handle})), handle%2 == 1; got != want {
+			t.Fatalf("group %d: Admits is %v, want %v", handle, got, want)
+		}
+	}
+}

@@ -84,7 +84,7 @@ func (t *gate) admits(m *Message) bool { return t.credit > 0 || m.IsTry && m.cos
 
 // Admits reports whether a message may be sent without a turn.
 func (g *Gates) Admits(m *Message) bool {
-	return !slices.ContainsFunc(g.find(m.Groups), func(t *gate) bool { return !t.admits(m) })
+	return !slices.ContainsFunc(g.lookUp(m.Groups), func(t *gate) bool { return !t.admits(m) })
 }
 
 // Ask reports whether a message may be sent with a turn. If not, the turn gets a place at each of the message's gates, so that
@@ -178,8 +178,7 @@ func (g *Gates) dequeue(p *place) {
 
 // Spend notes a message that the send queue has accepted. If it has a turn, that loses its places at the message's gates.
 func (g *Gates) Spend(m *Message, number uint64, u *Turn) {
-	gates := g.find(m.Groups)
-	for _, t := range gates {
+	for _, t := range g.lookUp(m.Groups) {
 		if m.IsTry && t.credit <= 0 {
 			t.allowance = max(t.allowance-m.cost(), 0)
 		}
