@@ -35,7 +35,7 @@ func TestOneMoreFailure(t *testing.T) {
 			all[0].MaxVersion, all[0].HeldBackBy = 1, ids[2:]
 			all[1].MaxVersion, all[1].HeldBackBy = 1, ids[2:]
 			return all
-		}, "epoch    3\nversion  0; version 1 is held back by 3\n\n"},
+		}, "at 1 2 3\nversion  0; version 1 is held back by 3\n\n"},
 		{"after a switch", func(all []replica.Status) []replica.Status {
 			for i := range all {
 				all[i].Version, all[i].MaxVersion, all[i].SnapshotDue, all[i].WrongClocks = 1, 1, i == 0, ids[1:2]
@@ -53,7 +53,7 @@ func TestOneMoreFailure(t *testing.T) {
 			}
 			all[0].Committed, all[0].Applied, all[0].Version, all[0].Problem = 963, 963, 1, ""
 			return all
-		}, "ready, but one more failure stops the service\nepoch    3\nversion  1\nrevision 0: sessions follow"},
+		}, "ready, but one more failure stops the service\nepoch    3\nstorage  disk at 1 2 3\nversion  1\nrevision 0: sessions follow"},
 		{"an earlier revision", func(all []replica.Status) []replica.Status {
 			for i := range all {
 				all[i].Version, all[i].MaxVersion, all[i].Revision = 1, 1, 1
@@ -81,7 +81,7 @@ func TestOneMoreFailure(t *testing.T) {
 	} {
 		var all []replica.Status
 		for _, id := range ids {
-			all = append(all, replica.Status{Processor: id, Voters: ids, Epoch: 3})
+			all = append(all, replica.Status{Processor: id, Voters: ids, Epoch: 3, Storage: "disk"})
 		}
 		var out bytes.Buffer
 		r := &remote{out: &out}
