@@ -56,7 +56,7 @@ report() {
 	printf '\nfailed tries of tests that may try again: %d\n' "$(wc -l <"$RETRY_LOG")"
 	cat "$RETRY_LOG"
 	if [ -s "$scratch/unmarked" ]; then
-		printf '\ntests of over two seconds without testenv.NotShort:\n'
+		printf '\ntests of over two seconds without testenv.OnRequest:\n'
 		cat "$scratch/unmarked"
 	fi
 	while read -r name; do

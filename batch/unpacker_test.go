@@ -92,7 +92,7 @@ func TestUnpackerWithLossAndDisorder(t *testing.T) {
 // TestUnpackerAfterRestart: two lives of a sender send different messages with the same numbers and sizes. Whatever is lost,
 // repeated or reordered, only messages that were sent are delivered. If the second life loses nothing, all of its messages are.
 func TestUnpackerAfterRestart(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for seed := range testenv.Seeds(100, 600) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		c := PackerConfig{DatagramBytes: 1000, Compress: wire.Codec(r.IntN(wire.NumCodecs)), MinLendBytes: r.IntN(2)}

@@ -5,10 +5,13 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"stampede/internal/testkit/testenv"
 )
 
 // The table fits on a terminal, whatever is run, and ends with a sentence about what was checked.
 func TestBriefTable(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	for _, suite := range append(Suites, namedSuite{Name: AllSuites}) {
 		plan := planOf(t, func(q *Request) {

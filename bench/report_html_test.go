@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"stampede/bench/internal/worker"
+	"stampede/internal/testkit/testenv"
 )
 
 // The report has a chart for each thing that can be compared, and names what was wrong.
 func TestReport(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	var runs []Scenario
 	for _, size := range []int{64, 1350} {

@@ -57,6 +57,7 @@ func TestNumberInFlightDoesNotLimitAGatewayWithARate(t *testing.T) {
 
 // The replicas check the size of each command, so a run that is right has sent the mix.
 func TestServiceTakesARateAndAMix(t *testing.T) {
+	testenv.OnRequest(t)
 	for _, line := range []string{
 		"rate=1000", "rate=1000 clients=4", "rate=1000 stream=true compress=s2", "rate=1000 reads=50",
 		"rate=1000 in-flight=1", "rate=1000 in-flight=1 reads=50", "rate=1000 in-flight=1 queries=true", "in-flight=2",

@@ -15,7 +15,7 @@ import (
 
 // Real replicas, each on a processor of its own, over the loopback interface.
 func TestReplicas(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for _, change := range []func(*Scenario){
 		func(s *Scenario) { s.Engine = "replica-memory" },
 		func(s *Scenario) { s.Engine, s.Rate, s.Senders = "replica-memory", 200, 1 },

@@ -44,7 +44,7 @@ func floodSlowPort(t *testing.T, control evs.Switch) []*evs.Processor {
 }
 
 func TestAFloodDoesNotDelayOtherHandles(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	hasOwnNetwork(t)
 	withBothHandles(t, testAFloodDoesNotDelayOtherHandles)
 }
@@ -98,7 +98,7 @@ func TestSmallSendsDoNotWaitForALongMessage(t *testing.T) {
 }
 
 func TestASlowPortIsNamedAndItsWaitsAreCounted(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	hasOwnNetwork(t)
 	bubble.Run(t, func(t *testing.T) {
 		p := floodSlowPort(t, evs.SwitchAuto)[0]

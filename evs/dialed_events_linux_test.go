@@ -97,7 +97,7 @@ func TestEventsThroughADaemonCanBreakInsideARun(t *testing.T) {
 
 // Clients with a ring get sparse runs. A client with a socket and an embedded handle get the same messages beside them.
 func TestInterleavedGroupsArriveExactlyThroughADaemon(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	hasOwnNetwork(t)
 	p := open(t, configs(t, 1, unicast))[0]

@@ -59,7 +59,7 @@ func startPair(t *testing.T, c *evstest.Cluster, configure func(*evs.Config)) (s
 // Handles with overlapping groups read in all ways. Some pause, so that the loop copies their queues, also in the middle
 // of an item, and reuses the memory.
 func TestInterleavedGroupsArriveExactly(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for seed, test := range []struct {
 		handles, groups, mtu int
 		compress             evs.Compression

@@ -20,7 +20,7 @@ import (
 // Events allocates the payload. It counts the allocations of the whole process over many
 // messages, after a warm-up of as many.
 func TestNoAllocations(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	withBothHandles(t, func(t *testing.T) {
 		if raceEnabled {

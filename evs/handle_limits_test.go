@@ -21,7 +21,7 @@ import (
 // TestMoreMembersThanExpected: a configuration of more members than memory was
 // provided for works, even when all send their longest messages at once.
 func TestMoreMembersThanExpected(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t) // the network in memory needs several times the CPU time for this much multicast
 	withBothHandles(t, func(t *testing.T) {
 		cs := configs(t, 7, multicast)

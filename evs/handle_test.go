@@ -97,7 +97,7 @@ func TestPortable(t *testing.T) {
 // TestMixed: processors with and without trains, with different MTUs, and with
 // compression understand each other.
 func TestMixed(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	withBothHandles(t, func(t *testing.T) {
 		cs := configs(t, 4, multicast)

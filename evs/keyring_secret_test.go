@@ -65,7 +65,7 @@ func TestProcessorThatMissedASecretReturnsWithIt(t *testing.T) {
 
 // Secrets change again before the last change is complete.
 func TestLastSecretWins(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		ps, random := startThree(t, c, secret(0)), rand.New(rand.NewPCG(1, 2))
 		for n := 1; n <= fewer(60, 12); n++ {

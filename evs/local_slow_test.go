@@ -590,6 +590,7 @@ func TestWaitingForAnotherHandle(t *testing.T) {
 // TestIdleProgramIsNotSlow: a program that does not receive, but holds nobody up, is left alone. So is one that
 // receives a few events a minute.
 func TestIdleProgramIsNotSlow(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	simulate(t, func(t *testing.T, c *evstest.Cluster) {
 		one, idle, slow := c.Handle(1, news), c.Handle(2, news), c.Handle(3, news)

@@ -8,7 +8,7 @@ import (
 
 // A pass that copied half of a large history would take so long that the other members exclude this processor.
 func TestLongBacklogIsCopiedInSteps(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	const messageBytes, backlogBytes, otherBytes = 256 << 10, 2 * maxCopyStep, 9 << 20
 	limits := Limits{HistoryBytes: 64 << 20, ReassemblyBytes: 64 << 20}
 	p, pass := aloneByHand(t, Config{ID: 1, Expect: Expected{Count: 1}, StartTogether: true, Limits: limits})
@@ -48,7 +48,7 @@ func TestLongBacklogIsCopiedInSteps(t *testing.T) {
 
 // A check whose budget is used up leaves a short backlog to the next one. Its handle must not be blamed for that.
 func TestTimeoutEndsOnlyAHandleWhoseQueueIsFull(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for queueBytes, wantEnd := range map[int]bool{100: true, 100_000: false} {
 		p, pass := aloneByHand(t, Config{ID: 1, Expect: Expected{Count: 1}, StartTogether: true})
 		h, err := p.Handle(HandleOptions{QueueBytes: queueBytes})

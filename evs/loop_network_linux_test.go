@@ -38,6 +38,7 @@ func (c *loopbackCounter) Send(b *batch.SendBatch) error {
 // Messages loop back only while another member is on the sender's host. Such a member is found
 // although they do not.
 func TestLoopbackFollowsTheMembers(t *testing.T) {
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	t.Parallel()
 	l := rig.Lab(t, 2, 1)

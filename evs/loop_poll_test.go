@@ -91,7 +91,7 @@ func TestPollKeepsTheOrder(t *testing.T) {
 
 // What a program does after its last Poll has its effect.
 func TestAfterTheLastPoll(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	withBothHandles(t, func(t *testing.T) {
 		for name, then := range map[string]func(context.Context, *evs.Processor, *evs.Handle) error{
@@ -191,7 +191,7 @@ func roundTrips(t testing.TB, client, server *evs.Handle, n int) {
 // The sequencer answers a request with one datagram, and a round trip allocates nothing. The loop's
 // statistics go on.
 func TestPolledRoundTrips(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	const n = 200
 	cs := configs(t, 2, unicast)

@@ -109,6 +109,7 @@ func (h *linkedHub) wantOneConfiguration() {
 }
 
 func TestFailedLinkIsReported(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
 		h.start()
@@ -146,7 +147,7 @@ func TestFailedLinkIsReported(t *testing.T) {
 }
 
 func TestLinkComesLateAndMoves(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	t.Parallel()
 	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
 		h.setLinks(3, netip.AddrPort{}, hubAddress(3, 2))
@@ -255,7 +256,7 @@ func TestWrongLinks(t *testing.T) {
 
 // A link that fails again during its hold-down time, or soon after it, is reported again.
 func TestLastWordOnALinkIsTrue(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	t.Parallel()
 	for _, works := range some(5*time.Second, 15*time.Second) {
 		onLinkedHub(t, func(t *testing.T, h *linkedHub) {
@@ -321,7 +322,7 @@ func TestUnchangedLinksDoNotWaitForStart(t *testing.T) {
 }
 
 func TestProcessorKeepsItsLinkIfNoNewOneOpens(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	hasOwnNetwork(t)
 	c, other := configs(t, 1, unicast)[0], open(t, configs(t, 1, unicast))[0]
@@ -368,6 +369,7 @@ func (h *slowHost) Info() sock.Info {
 // Processor 1 rejoins on its only link, and processor 3 looks up routes. Without multicast it needs them to find the
 // second path to processor 2, because it has its links in the other order.
 func TestLoopDoesNotWaitForTheKernel(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	onLinkedHub(t, func(t *testing.T, h *linkedHub) {
 		slow := func(c *evs.Config) *slowHost {

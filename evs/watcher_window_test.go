@@ -54,7 +54,7 @@ func TestOneJumboHostLeavesTheWindowWhole(t *testing.T) {
 }
 
 func TestSmallReceiveBufferIsLoggedOnceIfItHoldsASenderBack(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	hasOwnNetwork(t)
 	for name, c := range map[string]struct {
 		small  int           // index of the processor with the small buffer

@@ -49,7 +49,7 @@ func TestConversationsHaveEveryRecord(t *testing.T) {
 
 // A finding can be repeated only if the inputs before it have left no trace.
 func TestRestoredProcessorsActLikeNewOnes(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	r := same()
 	for _, all := range []*suite{&smallClusters, &largeClusters, &sealedClusters} {
 		for i, s := range all.scenarios {

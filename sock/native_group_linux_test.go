@@ -12,6 +12,7 @@ import (
 
 	"stampede/batch"
 	"stampede/internal/lab"
+	"stampede/internal/testkit/testenv"
 )
 
 var siteGroup = netip.MustParseAddrPort("[ff15::7]:7400")
@@ -50,6 +51,7 @@ func withoutNetRaw(t *testing.T, h *lab.Host, f func()) {
 }
 
 func TestIPv6GroupIsReceivedOnlyFromItsInterface(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	h, other := &l.Hosts[0], &l.Hosts[1]
@@ -186,6 +188,7 @@ func TestGroupSocketGetsNoUnicast(t *testing.T) {
 }
 
 func TestIPv6GroupOfAnyScopeFollowsANewInterface(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	h, other := &l.Hosts[0], &l.Hosts[1]
@@ -222,6 +225,7 @@ func TestIPv6GroupOfAnyScopeFollowsANewInterface(t *testing.T) {
 }
 
 func TestWaitForAnIPv6GroupSurvivesRejoin(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	h := &l.Hosts[0]
@@ -251,6 +255,7 @@ func TestWaitForAnIPv6GroupSurvivesRejoin(t *testing.T) {
 }
 
 func TestRejoinKeepsTheOptionsOfAnIPv6Group(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	h := &l.Hosts[0]
@@ -274,6 +279,7 @@ func TestRejoinKeepsTheOptionsOfAnIPv6Group(t *testing.T) {
 }
 
 func TestLinkIsAddedToAnIPv6GroupWithoutPrivileges(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	l := newLab(t, 2)
 	plug(t, l, "near", 1)

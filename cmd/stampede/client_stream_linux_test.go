@@ -71,6 +71,7 @@ func TestOnlyALongBacklogCausesANoticeAfterASignal(t *testing.T) {
 }
 
 func TestSignalPrintsTheBacklogUnlessASecondFollows(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	d := startDaemon(t, daemon.ServerOptions{})
 	h := d.member(t, "other")
@@ -109,6 +110,7 @@ func TestSignalPrintsTheBacklogUnlessASecondFollows(t *testing.T) {
 }
 
 func TestSecondSignalEndsProcess1AsAFailure(t *testing.T) {
+	testenv.OnRequest(t)
 	testenv.NeedRoot(t)
 	t.Parallel()
 	d := startDaemon(t, daemon.ServerOptions{})
@@ -188,6 +190,7 @@ func TestRecvOutlivesAReaderOfANamedPipe(t *testing.T) {
 }
 
 func TestSlowRecvIsToldOfHold(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	d := startDaemon(t, daemon.ServerOptions{Policy: daemon.Policy{QueueBytes: 1 << 20}})
 	h := d.member(t, "other")

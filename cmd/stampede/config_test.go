@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"stampede/internal/daemon/conf"
+	"stampede/internal/testkit/testenv"
 )
 
 const exampleFile = "../../examples/stampede.toml"
 
 // config show prints a file with the same meaning, which config check accepts.
 func TestConfigShowPrintsAFile(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	for name, arg := range map[string][]string{
 		"example":  {"--config", exampleFile},
@@ -79,6 +81,7 @@ func TestConfigShowTellsWhatIsWrong(t *testing.T) {
 }
 
 func TestConfigCheckTellsEachMistake(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	for text, says := range map[string][]string{
 		"id = 1\ncolour = 2\n[daemon]\nbogus = 3\n":                  {`:2: unknown key "colour"`, `:4: unknown key "daemon.bogus"`},

@@ -44,7 +44,7 @@ func TestProcessOutsideTheDaemonsContainerIsUnknown(t *testing.T) {
 }
 
 func TestHostThatIsListedAtAnotherOfItsAddressesIsWarned(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Namespace(t, "ip link set lo up", "ip link add near type veth peer name far", "ip link set near up", "ip link set far up",
 		"ip address add 10.77.0.1/24 dev near", "ip address add 10.77.0.11/24 dev near")
 	args, _ := loneDaemon(t, "bind = '0.0.0.0:5501'\npeers = ['10.77.0.11:5501', '10.77.0.2:5501']")

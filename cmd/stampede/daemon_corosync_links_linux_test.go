@@ -11,6 +11,7 @@ import (
 
 // A daemon starts with such a link, and keeps it through reloads. Once it is removed, no reload adds it again.
 func TestLinkOfAnotherIPVersionIsNamedAndNeverAdded(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	dir, port := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 1)[0].Port()
 	write := func(link string) {

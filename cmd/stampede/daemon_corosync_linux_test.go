@@ -70,6 +70,7 @@ func TestDaemonWithCorosyncConf(t *testing.T) {
 }
 
 func TestReloadAppliesOrNamesEachChange(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	dir, port := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 1)[0].Port()
 	write := func(id, totem string) (flags []string) {

@@ -51,6 +51,7 @@ func (d *keyedDaemon) accepts(k seal.Key) bool {
 }
 
 func TestDaemonFollowsItsKeyFileAndShowsAnUnfinishedChange(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	old, next := seal.Key{1}, seal.Key{2}
 	d := newKeyedDaemon(t)

@@ -15,6 +15,7 @@ import (
 
 // The daemon runs as 65534 in a user namespace, as in a rootless container. It sees that number for all users outside, too.
 func TestDaemonInAUserNamespaceTellsItsOwnUserFromOutsiders(t *testing.T) {
+	testenv.OnRequest(t)
 	testenv.NeedRoot(t)
 	testenv.NeedCommand(t, "nsenter")
 	t.Parallel()

@@ -40,6 +40,7 @@ func TestAnotherMulticastAddressLeavesAllLinks(t *testing.T) {
 }
 
 func TestChangeOfASharedSettingAsksToStopAllHosts(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	dir, ports := t.TempDir(), testenv.FreePorts(t, "127.0.0.1", 4)
 	write := func(id, first int, line string) (flags []string) {

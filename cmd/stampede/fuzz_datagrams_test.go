@@ -10,7 +10,7 @@ import (
 
 // The same seed gives the same datagrams, and dump has a verdict for each line. They reach far into a decoder.
 func TestFuzzPrintsMutatedDatagrams(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	const count = 2000
 	o := run(t, "fuzz", "--datagrams", "2000", "--seed", "1")
 	if again := run(t, "fuzz", "--datagrams", "2000", "--seed", "1"); o.status != 0 || o != again {

@@ -13,6 +13,7 @@ import (
 )
 
 func TestFuzzRefusesOtherAddresses(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	for _, c := range []struct{ arg, want string }{
 		{"--target 127.0.0.1", "name the address and port of a processor"},

@@ -3,9 +3,12 @@ package main
 import (
 	"strings"
 	"testing"
+
+	"stampede/internal/testkit/testenv"
 )
 
 func TestLabRefusesWhatMakesNoSense(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	wantRefused(t, "lab", wrongUsage, map[string]string{
 		"--hosts 1":                          "hosts",

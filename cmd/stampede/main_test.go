@@ -118,6 +118,7 @@ func TestVersion(t *testing.T) {
 
 // Wrong usage has the same status in all verbs, and one line says what is wrong.
 func TestWrongUsage(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	for _, arg := range [][]string{{"bensh"}, {"--x"}, {"version", "x"}, {"bench", "x"}, {"config", "bogus"}, {"config", "show", "--bogus"}, {"sim", "--x"}, {"lab", "--x"},
 		{"node", "--id", "x"}, {"verify", "--x"}, {"check", "x"}, {"daemon", "x"}} {

@@ -100,6 +100,7 @@ func TestNetworkIgnoresGuests(t *testing.T) {
 }
 
 func TestNetworkRefuses(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	wantRefused(t, "network", wrongUsage, map[string]string{
 		"":                            "name the hosts",

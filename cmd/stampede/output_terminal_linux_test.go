@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"stampede/internal/daemon"
+	"stampede/internal/testkit/testenv"
 )
 
 // On a terminal, an error is red and breaks between words. In a pipe it is one line, without commands for a terminal.
@@ -36,6 +37,7 @@ func TestErrorsOnATerminal(t *testing.T) {
 
 // Without flags for other formats, no verb prints a line that a terminal of 80 columns must wrap.
 func TestOutputFitsOnATerminal(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	d := startDaemons(t, 2, daemon.ServerOptions{})[1]
 	group := strings.Repeat("g", 32)

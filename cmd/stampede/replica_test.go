@@ -136,7 +136,7 @@ func TestReplicaStatusSaysWhyItsDaemonHasNotJoined(t *testing.T) {
 
 // A majority is lost for good: one directory is the beginning of a new history.
 func TestReplicaOverride(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	ds, dir := startDaemons(t, 2, daemon.ServerOptions{}), t.TempDir()
 	old := func(i int) string { return filepath.Join(dir, fmt.Sprint(i)) }
 	a, b := ds[0].openReplica(t, old(1), 1, 2), ds[1].openReplica(t, old(2), 1, 2)

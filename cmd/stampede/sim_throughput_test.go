@@ -68,6 +68,7 @@ func TestThroughputOfAnIdleClusterWithACrash(t *testing.T) {
 }
 
 func TestThroughputWithSmallPortsReportsDrops(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	o := run(t, "sim", "--throughput", "--hosts=4", "--senders=all", "--size=1350", "--link=1G", "--port-buffer=32", "--json")
 	var got struct{ Runs []throughput.Result }
@@ -80,6 +81,7 @@ func TestThroughputWithSmallPortsReportsDrops(t *testing.T) {
 }
 
 func TestThroughputRefuses(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	wantRefused(t, "sim", wrongUsage, map[string]string{
 		"--size=64":                                "--size needs --throughput",

@@ -67,7 +67,7 @@ func TestFaults(t *testing.T) {
 
 // All members send messages of all sizes at once, also longer ones than queue and history.
 func TestSizes(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	const most = 8 << 20
 	w := newWorld(t, 1, 3, engine.Config{Expect: 3, MaxMessageBytes: most, Multicast: true, DatagramBytes: 9000}).form()
 	sizes := []int{600 << 10, 0, 1, 8900, 9000, 64 << 10, most, 0} // a long first one carries its group

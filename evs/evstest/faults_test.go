@@ -15,7 +15,7 @@ import (
 // TestChaos lets counters go through all faults, and checks that they agree afterwards, and have lost
 // nothing.
 func TestChaos(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	runs := 20
 	if testing.Short() {
 		runs = 3

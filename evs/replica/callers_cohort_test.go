@@ -37,7 +37,7 @@ func openEcho(t *testing.T, c *evstest.Cluster, id evs.ProcessorID, m echoes) *r
 
 // Callers share batches and contexts in all combinations. Each gets its own result, or returns when its own context ends.
 func TestCallsOfOneBatchEndIndependently(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	t.Parallel()
 	var answered, unknown, withdrawn int
 	for round := range 6 {

@@ -13,7 +13,7 @@ import (
 // Each datagram wakes all replicas. A command needs at most five: itself, its stamp, and a Durable of each replica. A read
 // needs three: the question and two answers. The stamps of UNORDERED messages need no datagrams of their own.
 func TestDatagramsOfALoneCaller(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		var processors []*evs.Processor

@@ -220,7 +220,7 @@ func TestVoterWithAnEarlierDirectoryWaitsForTheOtherCopy(t *testing.T) {
 
 // Voter 3 has never seen 1 further than its earlier directory, so only 2 can tell.
 func TestEarlierDirectoryLosesNothingInAJointStart(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for _, delay := range []time.Duration{0, time.Millisecond, 30 * time.Millisecond, 300 * time.Millisecond} {
 		withFragileService(t, func(s *fragileService) {
 			s.stop(3)

@@ -14,6 +14,7 @@ import (
 	"stampede/evs"
 	"stampede/evs/evstest"
 	"stampede/evs/replica"
+	"stampede/internal/testkit/testenv"
 )
 
 // The test in the package comment.
@@ -75,6 +76,7 @@ func TestManyClients(t *testing.T) {
 
 // A replica that has ended by itself does not hold up the others, even if its program does not close it.
 func TestEndedReplicaIsNotClosed(t *testing.T) {
+	testenv.OnRequest(t)
 	t.Parallel()
 	evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {
 		o := replica.Options{Name: "counters", Voters: []evs.ProcessorID{1, 2, 3}}

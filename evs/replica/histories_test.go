@@ -125,7 +125,7 @@ func TestServiceInMemoryBeginsAgainWhenAllReplicasHaveRestarted(t *testing.T) {
 }
 
 func TestFoundersNameTheReplicaWithOldDataAndBeginSoonAfterItEnds(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for name, oldVoters := range map[string][]evs.ProcessorID{"non-voter": {1, 2, 3}, "voter without a majority": {4, 77}} {
 		t.Run(name, func(t *testing.T) {
 			evstest.Run(t, func(t *testing.T, c *evstest.Cluster) {

@@ -174,7 +174,7 @@ func TestDifferentFounders(t *testing.T) {
 
 // A directory of another history is refused, and does not disturb the service.
 func TestOtherHistory(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	t.Parallel()
 	one, other := threeReplicas(t, t.TempDir()), threeReplicas(t, t.TempDir())
 	for i := range 3 {

@@ -18,7 +18,7 @@ import (
 
 // Whatever fails, each answered command has counted once, and an answer or a read that begins later sees it.
 func TestFaults(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	smallLogs(t, 2000)
 	for _, where := range []string{"memory", "disk"} {
 		t.Run(where, func(t *testing.T) {

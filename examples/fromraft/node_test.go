@@ -230,7 +230,7 @@ func TestImportedStateReachesAllNodes(t *testing.T) {
 }
 
 func TestNodesRestartWithoutTheFirstPeer(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	testenv.Real(t)
 	keyFile := filepath.Join(t.TempDir(), "stampede.key")
 	_, err := keyfile.Create(keyFile)

@@ -91,7 +91,7 @@ func TestConnection(t *testing.T) {
 }
 
 func TestBadInput(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	_, address := open(t, 1)
 	for _, commands := range []string{
 		"*1\r\n$-5\r\nabcdefgh\r\n",

@@ -37,7 +37,7 @@ func TestHello(t *testing.T) {
 
 // A client may send everything before it reads the first reply.
 func TestUnreadReplies(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	_, address := open(t, 1)
 	c, err := net.Dial("tcp", address)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestRestoreGivesTheStateOfTheSnapshot(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	state, restored := &store{}, &store{}
 	for now := range int64(30) {

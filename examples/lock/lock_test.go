@@ -267,7 +267,7 @@ func TestWait(t *testing.T) {
 
 // The time of a lease goes on while one request follows the other.
 func TestClock(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	run(t, func(c *cluster) {
 		c.want(http.StatusOK, 1, 1, "/locks/x/acquire", `{"holder": "a", "ttl_ms": 500}`)
 		for began := time.Now(); time.Since(began) < 550*time.Millisecond; {

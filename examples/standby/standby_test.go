@@ -259,7 +259,7 @@ func TestARestartedCopyMakesNoMajorityWithAStaleOne(t *testing.T) {
 
 // Only host 3 crashes, so every answered order stays in some book.
 func TestAnsweredOrdersSurviveRandomFaults(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())
 		var gateways sync.WaitGroup

@@ -20,7 +20,7 @@ import (
 
 // TestManyClients: 200 programs share a processor and receive the same order.
 func TestManyClients(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	bubble.Run(t, func(t *testing.T) {
 		const clients = 200
 		each := 20

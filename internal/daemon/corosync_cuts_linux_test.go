@@ -161,7 +161,7 @@ func TestCPGRollCallWithLateAnswersIsRepeated(t *testing.T) {
 }
 
 func TestCPGRollCallSucceedsWhenTheNetworkStaysSlow(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	forEachHost(t, func(t *testing.T, c *cutCluster, h, other *cutHost) {
 		c.late.Store(int32(other.id))
 		h.program.send("slow")

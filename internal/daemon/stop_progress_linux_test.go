@@ -181,7 +181,7 @@ func TestDismissedProgramKeepsItsSends(t *testing.T) {
 
 // The stop gives up while the daemon waits to send a message of the reader.
 func TestReaderWhoseSendsAreLostStillGetsItsBacklog(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	withPeer(t, func(t *testing.T, r *stopRig) {
 		const messages = 700
 		h := r.dial(evs.HandleOptions{})
@@ -231,7 +231,7 @@ func TestStopTakesTheSendsOfAReaderThatStaysFarBehind(t *testing.T) {
 
 // A slow reader of the peer makes the daemon's senders wait, for longer than a stop would wait in a standstill.
 func TestStopWaitsWhileMessagesMove(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	withPeerFrom(t, startOlder, func(t *testing.T, r *stopRig) {
 		h, leave := r.dial(evs.HandleOptions{}), r.operate()
 		slow, err := r.other.Handle(evs.HandleOptions{QueueBytes: 10_000}) // Nothing would move while it reads a long queue.

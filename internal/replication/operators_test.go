@@ -20,7 +20,7 @@ var sequencesFlag = flag.Int("sequences", 200, "how many sequences of acts TestO
 // TestOperators plays random sequences of an operator's acts on five hosts, half of them with crashes and partitions
 // during the acts. After each act it checks the rules of "Other histories" in docs/replication.md.
 func TestOperators(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	var sum outcomes
 	for n := range uint64(*sequencesFlag) {
 		seed := *seedFlag + n

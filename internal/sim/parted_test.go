@@ -42,7 +42,7 @@ func runSeeds(t *testing.T, few int, write func(seed uint64) string) {
 
 // However unevenly the survivors notice a crash, they see one change, and all are in it.
 func TestOneCrashCausesOneChange(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	runSeeds(t, 40, func(seed uint64) string {
 		g := settledCluster(seed)
 		crash, victim := 1500*time.Millisecond+g.within(g.detect), pick(g, g.ids[0], g.id())
@@ -81,7 +81,7 @@ func (g *generator) expectOneChange(t time.Duration, victim int) string {
 
 // Several failures overlap. The world checks that healthy members stay together.
 func TestOverlappingFailures(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	runSeeds(t, 40, func(seed uint64) string {
 		g := settledCluster(seed)
 		g.maybe(30, "network loss 1%%/5%%")

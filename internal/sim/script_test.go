@@ -91,7 +91,7 @@ func TestErrorsNameTheLine(t *testing.T) {
 
 // Shrink finds the three lines of a long script that cause its failure.
 func TestShrinkFindsWhatMatters(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	text := Generate(5, Shape{Hosts: 6})
 	text = strings.Replace(text, "start all", "", 1)
 	lines := strings.Split(strings.TrimSpace(text), "\n")

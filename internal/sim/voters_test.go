@@ -8,7 +8,7 @@ import (
 
 // TestWorldsWithDifferingVoters runs more of these worlds than the ordinary search draws.
 func TestWorldsWithDifferingVoters(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for i := range uint64(seedCount(10)) {
 		search(t, Search{First: (*firstSeed+i)*50 + 36, Seeds: 1})
 	}

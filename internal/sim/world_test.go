@@ -33,7 +33,7 @@ func traced(r *Runner, s *Script) ([]byte, Result) {
 }
 
 func TestAScriptDoesTheSameAlways(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	var used Runner
 	for seed := uint64(1); seed <= 10; seed++ {
 		text := Generate(seed, Shape{})

@@ -44,7 +44,7 @@ func sentTogether(t *testing.T, s Plan, way string) (all []byte) {
 }
 
 func TestFillerDoesNotRepeatWithCompression(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for _, way := range []string{"copy", "zero copy", "commands"} {
 		for _, filler := range []Filler{Noise, Letters, Prose} {
 			for _, size := range []int{200, 1 << 16} {

@@ -90,7 +90,7 @@ func TestWrongLinksNameTheCure(t *testing.T) {
 }
 
 func TestShownLinksMeanTheSame(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for _, bind := range []string{"[]", "''", "'0.0.0.0:1'", "'10.0.0.1:1'", "'db:1'", "['10.0.0.1:1', 'db:1']"} {
 		for _, device := range []string{"[]", "' a,b'", "['a,b']", "['a', ' b']", "['a', 'b', 'c']"} {
 			for _, group := range []string{"''", "['239.1.1.1:1']", "['239.1.1.1:1', '10.0.0.1:1']", "['239.1.1.1:1', '239.1.1.2:1']"} {

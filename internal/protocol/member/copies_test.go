@@ -12,7 +12,7 @@ import (
 // When multicast fails, and unicast does not, the members go on without another configuration:
 // those that do not hear the multicast of a member get copies. When it works again, the copies end.
 func TestMulticastFails(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for name, lost := range map[string]func(from, to int) bool{
 		"of one":        func(from, _ int) bool { return from == 0 },
 		"to one":        func(_, to int) bool { return to == 2 },

@@ -239,7 +239,7 @@ func (w *world) run(t *testing.T, votes []uint32, seed uint64) error {
 }
 
 func TestTwoPartsAreNeverQuorate(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	checkWorlds(t, 2)
 }
 

@@ -169,7 +169,7 @@ func (b *doubtBench) openAsSoleVoter(d *crashDisk) error {
 }
 
 func TestSoleVoterRefusesEachFlippedBitOfItsLastRecord(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	b, start := newSoleVoter(t, 10)
 	for bit := start * 8; bit < b.j.offset*8; bit++ {
 		d := b.changed(func(log []byte) []byte { log[bit/8] ^= 1 << (bit % 8); return log })

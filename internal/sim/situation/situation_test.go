@@ -76,7 +76,7 @@ func TestOnlyASecondFaultMakesASituationExtraordinary(t *testing.T) {
 }
 
 func TestDrawsAreValidAndCoverEachDimension(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	const draws = 4000
 	rng := rand.New(rand.NewPCG(1, 0))
 	seen, ordinary := map[string]bool{}, 0

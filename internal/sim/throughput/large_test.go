@@ -33,7 +33,7 @@ func TestSafeMessagesDoNotOverloadTheSequencer(t *testing.T) {
 
 // The window is six times what a port of the switch holds.
 func TestAFloodPassesASmallSwitch(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	r := short(12, 12, 1350)
 	r.Port, r.Warmup, r.Measure = 256<<10, 10*ms, 30*ms
 	if res := do(t, r, RecordedCosts()); res.Repairs == 0 || res.Megabytes < 200 {

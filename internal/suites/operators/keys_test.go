@@ -52,7 +52,7 @@ func TestChangeAndRollbackKeepTheConfiguration(t *testing.T) {
 }
 
 func TestCancelledChangeEndsWell(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	for name, c := range map[string]struct {
 		hosts int
 		run   func(*site)

@@ -19,7 +19,7 @@ import (
 // waits for nobody, so there is no cycle: each server must wait for the next, however long that takes, and drop no reply.
 // Some servers give their calls deadlines, and an unrelated sender may lend its memory meanwhile.
 func TestRandomProgramsWaitForASlowEnd(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	runSeeds(t, testenv.Seeds(6, 100), func(t *testing.T, c *evstest.Cluster) {
 		plan := drawChainPlan(c.Rand)
 		t.Logf("%+v", plan)

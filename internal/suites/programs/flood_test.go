@@ -25,7 +25,7 @@ const (
 // Requesters send as fast as they may to a server that is far slower, and other readers may pause. A further sender
 // has only readers that keep up, and must not wait. Each of these roles has a host of its own.
 func TestRandomProgramsSlowOnlyTheirSenders(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	runSeeds(t, testenv.Seeds(5, 60), func(t *testing.T, c *evstest.Cluster) {
 		r := c.Rand
 		requesters, stages := pick(r, 1, 1, 2), pick(r, 1, 1, 1, 2)

@@ -19,7 +19,7 @@ var leastBuffer = core.LeastHistory(1)
 // Servers answer a burst of requests, whose replies are more than the send queue and the retransmission buffer hold.
 // Other servers may answer the replies, and readers may pause. The network is sound, apart from a little loss.
 func TestRandomProgramsAnswerBursts(t *testing.T) {
-	testenv.NotShort(t)
+	testenv.OnRequest(t)
 	runSeeds(t, testenv.Seeds(8, 200), func(t *testing.T, c *evstest.Cluster) {
 		w := newWorld(t, c, drawShared(c.Rand, pick(c.Rand, 1, 2, 2, 2, 3, 3, 4)))
 		w.settle()
