@@ -14,7 +14,7 @@ func TestRunWithGoroutinesCountsEachMessageOnce(t *testing.T) {
 	for _, line := range []string{"goroutines=20 size=1350", "goroutines=3 via=events size=4 guarantee=fifo senders=1"} {
 		t.Run(line, func(t *testing.T) {
 			s := shortWith(t, line)
-			testenv.Must(t, s.Validate())
+			testenv.Must(t, s.validate())
 			r := runOnce(t, &s, newHub(s.Hosts).start)
 			testenv.Must(t, r.Wrong())
 			wantPlausible(t, &s, &r)
@@ -76,12 +76,12 @@ func TestImpossibleGoroutinesAreRefused(t *testing.T) {
 		"goroutines=1000 size=2000000":                      "goroutines 1000 with size 2000000",
 	} {
 		s := shortWith(t, line)
-		if err := s.Validate(); err == nil || !strings.Contains(err.Error(), want) {
+		if err := s.validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: the error is %v, want %q", line, err, want)
 		}
 	}
 	s := shortWith(t, "goroutines=1 engine=raw")
-	testenv.Must(t, s.Validate())
+	testenv.Must(t, s.validate())
 }
 
 func TestEarlierResultsCountAsRunsWithOneGoroutine(t *testing.T) {

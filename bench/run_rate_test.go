@@ -48,7 +48,7 @@ func TestCommandsAreOfferedWhateverIsInFlight(t *testing.T) {
 func TestNumberInFlightDoesNotLimitAGatewayWithARate(t *testing.T) {
 	for line, want := range map[string]int{"in-flight=7 rate=100": 0, "in-flight=7": 7, "in-flight=7 rate=100 stream=true": 7} {
 		s := halfReads(t, "reads=0 "+line)
-		testenv.Must(t, s.Validate())
+		testenv.Must(t, s.validate())
 		if got := s.compile().InFlight; got != want {
 			t.Errorf("%s: the limit is %d, want %d", line, got, want)
 		}
@@ -131,14 +131,14 @@ func TestServiceKeepsItsDataWhereItIsTold(t *testing.T) {
 func TestAdviceOnMachinesCanBeFollowed(t *testing.T) {
 	s := halfReads(t, "reads=0 in-flight=1")
 	s.Machines = 3
-	if got := fmt.Sprint(s.Validate()); !strings.HasSuffix(got, "the outside client a further one; name 4 machines with --on, or use --hosts 2") {
+	if got := fmt.Sprint(s.validate()); !strings.HasSuffix(got, "the outside client a further one; name 4 machines with --on, or use --hosts 2") {
 		t.Error(got)
 	}
 	more, fewer := s, s
 	more.Machines = 4
 	fewer.Hosts = 2
-	testenv.Must(t, more.Validate())
-	testenv.Must(t, fewer.Validate())
+	testenv.Must(t, more.validate())
+	testenv.Must(t, fewer.validate())
 }
 
 func TestSuiteLoadSweepsTheRateOfAGateway(t *testing.T) {

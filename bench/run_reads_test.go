@@ -24,7 +24,7 @@ func TestReadsAreMixedWithCommands(t *testing.T) {
 	for _, line := range []string{"rate=200", "engine=replica senders=3 clients=4 rate=200", "in-flight=4"} {
 		t.Run(line, func(t *testing.T) {
 			s := halfReads(t, line)
-			testenv.Must(t, s.Validate())
+			testenv.Must(t, s.validate())
 			r := runOnce(t, &s, goroutine(worker.Open))
 			testenv.Must(t, r.Wrong())
 			if text := describeCheck([]Result{r}); strings.Contains(text, "No read") != s.hasGateway() {
@@ -104,7 +104,7 @@ func TestImpossibleReadsAreRefused(t *testing.T) {
 		"engine=raft lab=true senders=2 kill=sequencer duration=5s": "use --kill member",
 	} {
 		s := halfReads(t, line)
-		if got := fmt.Sprint(s.Validate()); !strings.HasPrefix(got, "reads ") || !strings.Contains(got, want) {
+		if got := fmt.Sprint(s.validate()); !strings.HasPrefix(got, "reads ") || !strings.Contains(got, want) {
 			t.Errorf("%s: the error is %q, want %q", line, got, want)
 		}
 	}

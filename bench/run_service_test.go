@@ -59,7 +59,7 @@ func TestGateway(t *testing.T) {
 			for _, a := range parseLine(line, s.Hosts) {
 				testenv.Must(t, s.set(a.flag, a.values[0]))
 			}
-			testenv.Must(t, s.Validate())
+			testenv.Must(t, s.validate())
 			r := runOnce(t, &s, goroutine(worker.Open))
 			testenv.Must(t, r.Wrong())
 			if g := r.PerHost[s.Hosts]; g.Sent == 0 || g.Delivered == 0 || g.Delivered != g.Sent && !s.Queries || g.Chain != r.PerHost[0].Chain || r.GapMS == 0 || (r.BackupS > 0) != (s.State > 0) {
@@ -189,7 +189,7 @@ func (s *stuckReader) Read(ctx context.Context, _ func()) error {
 
 func TestEachCallGetsItsOwnTimeout(t *testing.T) {
 	s := halfReads(t, "rate=200 call-timeout=1ms")
-	testenv.Must(t, s.Validate())
+	testenv.Must(t, s.validate())
 	r := runOnce(t, &s, goroutine(func(_ context.Context, a *worker.Assignment) (*worker.System, error) {
 		return worker.ServiceSystem(new(stuckReader), a, nil), nil
 	}))
@@ -201,7 +201,7 @@ func TestEachCallGetsItsOwnTimeout(t *testing.T) {
 func TestEveryServiceTakesACallTimeout(t *testing.T) {
 	for _, engine := range []string{"replica", "raft", "raft-packed", "etcd"} {
 		s := halfReads(t, "reads=0 call-timeout=1s lab=true senders=1 engine="+engine)
-		if err := s.Validate(); err != nil {
+		if err := s.validate(); err != nil {
 			t.Errorf("%s: %v", engine, err)
 		}
 	}
@@ -210,7 +210,7 @@ func TestEveryServiceTakesACallTimeout(t *testing.T) {
 func TestCallTimeoutWithoutAnEffectIsRefused(t *testing.T) {
 	for _, line := range []string{"call-timeout=-1s", "engine=stampede", "engine=raft lab=true stream=true", "stream=true", "in-flight=1"} {
 		s := halfReads(t, "reads=0 call-timeout=1s "+line)
-		if err := s.Validate(); !strings.HasPrefix(fmt.Sprint(err), "call-timeout ") {
+		if err := s.validate(); !strings.HasPrefix(fmt.Sprint(err), "call-timeout ") {
 			t.Errorf("%s: the error is %v", line, err)
 		}
 	}

@@ -15,7 +15,7 @@ func TestEveryCommandOfAStreamIsAnswered(t *testing.T) {
 			for _, a := range parseLine(line, s.Hosts) {
 				testenv.Must(t, s.set(a.flag, a.values[0]))
 			}
-			testenv.Must(t, s.Validate())
+			testenv.Must(t, s.validate())
 			r := runOnce(t, &s, goroutine(worker.Open))
 			testenv.Must(t, r.Wrong())
 			if h := r.PerHost[0]; h.Sent == 0 || h.Delivered != h.Sent {

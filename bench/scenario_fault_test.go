@@ -19,8 +19,8 @@ func TestDetectHasTheLimitsOfAProcessor(t *testing.T) {
 		if err == nil {
 			p.Close()
 		}
-		if (err != nil) != (s.Validate() != nil) {
-			t.Errorf("%v: bench says %v, and evs %v", timeout, s.Validate(), err)
+		if (err != nil) != (s.validate() != nil) {
+			t.Errorf("%v: bench says %v, and evs %v", timeout, s.validate(), err)
 		}
 	}
 }

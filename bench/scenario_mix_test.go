@@ -38,7 +38,7 @@ func FuzzMix(f *testing.F) {
 		if s.set("size", text) != nil || s.Mix == "" {
 			return
 		}
-		if err := again.set("size", s.Mix); err != nil || again != s || s.Size > s.largest() || s.Validate() != nil {
+		if err := again.set("size", s.Mix); err != nil || again != s || s.Size > s.largest() || s.validate() != nil {
 			t.Errorf("%q gives %+v, and then %+v: %v", text, s, again, err)
 		}
 	})
@@ -48,7 +48,7 @@ func TestMixIsRefusedWhereOnlyOneSizeWouldBeSent(t *testing.T) {
 	for _, line := range []string{"engine=raw", "engine=roundtrip", "engine=raft-packed", "echo=true hosts=2 senders=2 rate=100"} {
 		s := shortWith(t, line)
 		s.Mix = "200:9,8000:1"
-		if err := s.Validate(); err == nil || !strings.HasPrefix(err.Error(), "size 200:9,8000:1 with") {
+		if err := s.validate(); err == nil || !strings.HasPrefix(err.Error(), "size 200:9,8000:1 with") {
 			t.Errorf("%s: %v", line, err)
 		}
 	}
@@ -70,7 +70,7 @@ func mixedWith(t *testing.T, line string) Scenario {
 	t.Helper()
 	s := shortWith(t, line)
 	s.Mix = "200:3,2000:1"
-	testenv.Must(t, s.Validate())
+	testenv.Must(t, s.validate())
 	return s
 }
 

@@ -347,7 +347,7 @@ func (q *Request) validateBase() error {
 		if q.Base.Senders == 0 && q.namesLoadSuite() && !s.Echo {
 			s.Senders = 1 // as in serviceLoadLine, because Raft and etcd refuse more
 		}
-		if err := s.Validate(); err != nil {
+		if err := s.validate(); err != nil {
 			return err
 		}
 		q.Engines[i] = s.Engine // in the right letter case
@@ -396,7 +396,7 @@ func (q *Request) runs(suite *namedSuite) (runs []Scenario, refused []error) {
 			} else { // long enough to transfer the state
 				s.Duration = max(s.Duration, time.Duration(s.Join)*15*time.Millisecond, time.Duration(s.State)*6*time.Millisecond)
 			}
-			if err := s.Validate(); err != nil {
+			if err := s.validate(); err != nil {
 				refused = append(refused, err)
 			} else if !seen[s] {
 				seen[s] = true

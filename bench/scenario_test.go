@@ -16,8 +16,8 @@ func TestRefusals(t *testing.T) {
 	}{
 		{func(s *Scenario) {}, ""},
 		{func(s *Scenario) { s.Hosts = 0 }, "hosts 0"},
-		{func(s *Scenario) { s.Hosts = MaxHosts + 1 }, "hosts 65"},
-		{func(s *Scenario) { s.Hosts, s.Senders = MaxHosts, 1 }, ""},
+		{func(s *Scenario) { s.Hosts = maxHosts + 1 }, "hosts 65"},
+		{func(s *Scenario) { s.Hosts, s.Senders = maxHosts, 1 }, ""},
 		{func(s *Scenario) { s.Senders = 0 }, "senders 0"},
 		{func(s *Scenario) { s.Senders = 4 }, "senders 4 is not within 1 to hosts, 3"},
 		{func(s *Scenario) { s.Size = -1 }, "size -1"},
@@ -164,7 +164,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		s := Default()
 		c.change(&s)
-		err := s.Validate()
+		err := s.validate()
 		switch {
 		case c.reason == "" && err != nil:
 			t.Errorf("refused: %v", err)
@@ -241,7 +241,7 @@ func TestSuitesAreValid(t *testing.T) {
 				subjects := map[string]bool{}
 				for i := range p.Runs {
 					s := &p.Runs[i]
-					if err := s.Validate(); err != nil || s.Suite != suite.Name {
+					if err := s.validate(); err != nil || s.Suite != suite.Name {
 						t.Errorf("%s: %s: %v", suite.Name, s.Name, err)
 					}
 					subject := fmt.Sprint(s.Name, s.Engine, s.Size, s.Guarantee)

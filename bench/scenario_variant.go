@@ -36,7 +36,7 @@ func (q *Request) lists() (workloads, variants []axis) {
 
 // applyLists checks the lists, and gives Base the first value of each.
 func (q *Request) applyLists() error {
-	fewestHosts := MaxHosts
+	fewestHosts := maxHosts
 	hitsMember := false
 	for i, l := range q.Lists {
 		switch {
