@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"stampede/evs"
+	"stampede/internal/protocol/slowreader"
 	"stampede/internal/testkit/testenv"
 )
 
@@ -41,11 +42,12 @@ type server struct {
 	sent     int       // bytes of the replies that were accepted
 	endedAt  time.Time // time at which the last call returned
 	refusals []call    // calls that have returned ErrWouldBlock
-	stuck    []call    // calls that have waited for stuckTimeout
+	stuck    []call    // calls in which the wait has reached stuckTimeout
 	uncopied []call    // those of them that get no copy, because the server may have had one since it last received
 
 	// These fields describe the calls since the last receiving call.
-	hasWaited  bool // whether one has waited long enough to cause a copy
+	waiting    time.Duration // their time since the last copy; a processor also adds up the waits of successive calls
+	hasWaited  bool          // whether they have waited long enough to cause a copy
 	wasRefused bool
 }
 
@@ -138,6 +140,7 @@ func (s *server) noteReceived(events []evs.Event) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.waiting = 0
 	s.hasWaited = false
 	s.wasRefused = false
 }
@@ -210,7 +213,9 @@ func (s *server) call(bytes int, f func(context.Context) error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.endedAt = c.ended
-	if c.took() >= stuckTimeout {
+	s.waiting += c.took()
+	if s.waiting+slowreader.CheckInterval >= stuckTimeout { // A processor counts whole intervals.
+		s.waiting = 0
 		s.hasWaited = true
 		s.stuck = append(s.stuck, c)
 		if hadWaited {
