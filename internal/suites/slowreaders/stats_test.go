@@ -37,8 +37,9 @@ func TestStatsNameOnlyAMemberWhoseReaderIsFarBehind(t *testing.T) {
 	}
 }
 
-// Heartbeats and the other traffic alone cause about 50 acknowledgements a second at each member.
-func TestDebtsAtMostDoubleTheAcknowledgementsOfALargeCluster(t *testing.T) {
+// Each member gets the notices of 60 slow readers, and acknowledges them like other steady traffic. Without the notices, it
+// would get about 1,000 datagrams with messages a second.
+func TestNoticesOfALargeClusterAreBounded(t *testing.T) {
 	testenv.Long(t)
 	const members, floods = 64, 3
 	large := func(c *evs.Config) { c.Limits.HistoryBytes = members << 20 }
@@ -52,11 +53,15 @@ func TestDebtsAtMostDoubleTheAcknowledgementsOfALargeCluster(t *testing.T) {
 		}
 		others := w.send(members-floods, load{to: other, gap: 50 * time.Millisecond})
 		time.Sleep(time.Second)
-		before := w.count("order_sent_acks")
+		received := func() uint64 { return w.count("order_received") + w.count("order_acks") }
+		before := received()
 		time.Sleep(time.Second)
-		each := (w.count("order_sent_acks") - before) / members
-		if t.Logf("%d acknowledgements a second", each); each > 100 || others.longestWait() > promptly {
-			w.t.Errorf("want at most 100, and the unrelated sender has waited %v", others.longestWait())
+		each := (received() - before) / members
+		if each > 4000 {
+			w.t.Errorf("each member gets %d datagrams a second, want at most 4,000", each)
+		}
+		if wait := others.longestWait(); wait > promptly {
+			w.t.Errorf("the unrelated sender has waited %v", wait)
 		}
 	})
 }
