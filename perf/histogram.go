@@ -41,6 +41,12 @@ func (h *Histogram) Record(v int64) {
 	h.max = max(h.max, v)
 }
 
+// CopyTo is *to = *h, but leaves out the buckets above the largest value of either, which are empty in both.
+func (h *Histogram) CopyTo(to *Histogram) {
+	copy(to.counts[:], h.counts[:bucket(uint64(max(h.max, to.max)))+1])
+	to.count, to.sum, to.max = h.count, h.sum, h.max
+}
+
 // bucket returns the index of the bucket for v, which is less than 2^63. For v
 // >= 16 the highest bit of v and the four bits after it, a number from 16 to
 // 31, select the bucket.

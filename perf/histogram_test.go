@@ -112,3 +112,21 @@ func BenchmarkRecord(b *testing.B) {
 		v = v*6364136223846793005 + 1442695040888963407
 	}
 }
+
+func TestCopyToIsAnAssignment(t *testing.T) {
+	var list []Histogram
+	for _, values := range [][]int64{nil, {0}, {15, 16}, {3, 1e6, 1e6}, {1 << 40}, {7, math.MaxInt64}} {
+		var h Histogram
+		for _, v := range values {
+			h.Record(v)
+		}
+		list = append(list, h)
+	}
+	for i, from := range list {
+		for k, to := range list {
+			if from.CopyTo(&to); to != from {
+				t.Errorf("histogram %d differs from its copy over histogram %d", i, k)
+			}
+		}
+	}
+}
