@@ -74,7 +74,13 @@ func TestNoAllocations(t *testing.T) {
 				continue // it waits for an answer, and the daemon keeps a copy
 			}
 			t.Run(f.name, func(t *testing.T) {
-				measure(t, hs, receiveForms["Receive"], workload{count: f.count, send: f.send})
+				w := workload{count: f.count, send: f.send}
+				if f.name == "McastZeroCopy" {
+					// On a busy machine, a receiver falls behind this flood in nearly every round. The processor then copies
+					// its backlog, which allocates for each of these messages, because each fills a datagram.
+					w.maxAhead = 200
+				}
+				measure(t, hs, receiveForms["Receive"], w)
 			})
 		}
 		t.Run("sealed", func(t *testing.T) {
