@@ -164,8 +164,9 @@ func measure(t *testing.T, hs []*evs.Handle, receive receiveForm, w workload) {
 		round()
 		runtime.ReadMemStats(&after)
 		made = append(made, after.Mallocs-before.Mallocs)
-		// The runtime allocates for itself, and a processor for each Beacon.
-		others := max(count/1000, 100) + int(time.Since(begin).Milliseconds())
+		// The runtime allocates for itself, and a processor for each Beacon. However slow a round is, that
+		// allowance must not hide an allocation for each message.
+		others := min(max(count/1000, 100)+int(time.Since(begin).Milliseconds()), count/2)
 		if after.Mallocs-before.Mallocs <= uint64(w.each*count+others) {
 			return
 		}
