@@ -13,7 +13,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 150
+    timeout-minutes: 240
     container:
       image: golang:1.27-bookworm
       # The tests make namespaces and cgroups, and mount overlays, which need a real file system below them.
